@@ -151,6 +151,8 @@ def _missing_leader(
 
 
 def _outage_advice(rows: FleetRows, row: ReplicaRow) -> str:
+    if advice := recovery.data_wait_advice(rows, row):
+        return advice
     name = row.deployment
     is_rolled_back = any(e.name == name and e.phase in ROLLBACK_PHASES for e in rows.rollouts)
     has_data = any(map(named_volumes, rows.ledger.deployments[name].workloads))

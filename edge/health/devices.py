@@ -16,12 +16,12 @@ from edge.util.units import DAY, MINUTE
 
 ADVICE_BY_STATE = {
     "offline": "check the device's power and network; run edge-node status on the device",
-    "dead": "check the device's power and network; its replicas failed over where possible",
+    "dead": "check the device's power and network; its replicas failed over or wait for their data",
     "partitioned": "check the network between the device and its neighbours",
     "cut from hub": "check the device's uplink; its replicas keep running but get no updates",
     "relayed": "check the device's uplink; its replicas keep running but get no updates",
     "pending": "edgectl node approve {name}, if you recognise the device",
-    "leaving": "the device has handed over its replicas and rejoins when edge-node starts",
+    "leaving": "the device rejoins when edge-node starts; replicas with data wait for it",
     "drained": "edgectl node uncordon {name}, when the device should run replicas again",
     "cordoned": "edgectl node uncordon {name}, when the device should accept new replicas",
 }

@@ -9,7 +9,7 @@ from edge import conditions
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.health.rows import FleetRows
 from edge.model.replication import DataStatus
-from edge.placement import colocation, replicated
+from edge.placement import colocation, data_moves, replicated
 from edge.quorum import quorum_size
 from edge.runs import dependencies
 from edge.status import replicated_data
@@ -87,6 +87,28 @@ def is_original_lost(rows: FleetRows, row: ReplicaRow) -> bool:
     return any(each.role == "copy" and each.generation for each in reports)
 
 
+def waits_for_device(rows: FleetRows, row: ReplicaRow) -> bool:
+    """Return whether a replica cannot leave its device, because that has its only data."""
+    deployment = rows.ledger.deployments.get(row.deployment)
+    device = rows.devices.get(row.node)
+    if deployment is None or device is None:
+        return False
+    return data_moves.waits_for_device(deployment, row.slot, device.volumes)
+
+
+def data_wait_advice(rows: FleetRows, row: ReplicaRow) -> str:
+    """Return the ways out for a replica whose only data is on a failed device, or ""."""
+    has_failed = row.state == "unknown" or _is_on_sick_device(rows, row)
+    if not (has_failed and waits_for_device(rows, row)):
+        return ""
+    node = row.node
+    return (
+        f"repair {node}, which has the data; if it is lost, run `edgectl node replace {node}` or"
+        f" `edgectl node revoke {node}`; to start without the data, run"
+        f" `edgectl node drain {node} --leave-data`"
+    )
+
+
 def needed_replicas(rows: FleetRows, row: ReplicaRow) -> Iterator[Sequence[ReplicaRow]]:
     """Yield the replicas of each workload that a replica needs or calls at its site."""
     workloads = rows.ledger.deployments[row.deployment].workloads_by_name
@@ -136,7 +158,7 @@ def _can_recover(rows: FleetRows, row: ReplicaRow) -> bool:
     if not connected or spec.failover == "none" or "@" in row.replica:
         return False
     if not replicated_data.replicating_workload(deployment, spec):
-        return True
+        return not waits_for_device(rows, row)
     site = rows.devices_by_site[row.site]
     others = (each for each in site if each is not device and each.state not in GONE_STATES)
     reports = (status for each in others if not each.sickness for status in _data(rows, row, each))

@@ -57,7 +57,7 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
             subject,
             "notice" if is_spare else "error",
             f"{subject.name}{place} is {row.state}: {row.reason or 'not healthy'}",
-            conditions.suggested_command(row) or advice,
+            conditions.suggested_command(row) or recovery.data_wait_advice(rows, row) or advice,
             replicas=(row,),
         )
 

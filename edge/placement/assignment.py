@@ -629,6 +629,8 @@ def explain_together(failures: Iterable[Unplaced | Unmatched]) -> list[str]:
         elif failure.waits_for is None:
             if "@" in failure.slot and [*failure.reasons.values()] == ["is drained"]:
                 why = f"{min(failure.reasons)} is drained"
+            if failure.data_node:
+                why += f"; fix that, or {_leave_data_advice(failure.data_node)}"
             rejected.append((failure.slot, why))
         else:
             waiting.append(_explain_wait(failure, failure.waits_for))
@@ -643,7 +645,9 @@ def _explain_wait(failure: Unplaced, node: NodeName) -> str:
     state = failure.reasons[node]
     if failure.remedy:
         return f"{failure.slot} waits for {node} ({state}): {failure.remedy}"
-    return (
-        f"{failure.slot} waits for {node}, which has its data ({state}); to"
-        f" start it elsewhere without that data, drain {node} with --leave-data"
-    )
+    problem = f"{failure.slot} waits for {node}, which has its data ({state})"
+    return f"{problem}; {_leave_data_advice(node)}"
+
+
+def _leave_data_advice(node: NodeName) -> str:
+    return f"to start it elsewhere without that data, drain {node} with --leave-data"

@@ -94,6 +94,25 @@ def replicated_workloads(deployment: Request, workload: Workload) -> tuple[Workl
     return (workload, *(e for e in others if volumes.services_sharing_volume((workload,), e)))
 
 
+def waits_for_device(deployment: Request, slot: str, stored: Iterable[VolumeStatus] | None) -> bool:
+    """Return whether a replica stays down with its device, because that has its only data.
+
+    ``stored`` are the volumes that the device last reported.
+    """
+    workload = next((e for e in deployment.workloads if e.name == workload_of(slot)), None)
+    if workload is None or "@" in slot:
+        return False
+    if any(e.replication for e in volumes.services_sharing_volume(deployment.workloads, workload)):
+        return False
+    ask = colocation.ask(deployment, workload, copy=colocation.replica_number(slot))
+    members = {name for name, _ in colocation.colocated_replicas(ask, Slot(slot))}
+    in_use = (each for each in stored or () if each.from_image and not each.replaced)
+    return volumes.waits_for_data(
+        colocation.colocated_workloads(deployment, workload),
+        has_image_volumes=any(each.slot in members for each in in_use),
+    )
+
+
 def host_folders(workloads: Iterable[Workload]) -> tuple[str, ...]:
     """Return the host paths that these workloads write to, which cannot move."""
     sources = {source for each in workloads for source in volumes.writable_mount_sources(each)}
@@ -108,7 +127,7 @@ def diverged_volume_name(volume: str, number: int) -> str:
 
 def backed_up_volumes(deployment: Request, owner: Workload) -> frozenset[str]:
     """Return the named volumes that a workload's ``backup`` table saves."""
-    names = volumes.all_named_volumes(replicated_workloads(deployment, owner))
+    names = volumes.all_data_volumes(replicated_workloads(deployment, owner))
     return names.difference(owner.excluded_from_backup)
 
 

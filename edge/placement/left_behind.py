@@ -32,6 +32,8 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
     is_duplicate: bool = False
     """Whether it is known that a standby created it while ``runs_on`` was off or cut off."""
     is_replicated: bool = False
+    may_be_empty: bool = False
+    """Whether a brief takeover may have created it, beside the real volume on ``runs_on``."""
 
     @property
     def name(self) -> str:
@@ -77,6 +79,8 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
         if self.is_replicated:
             return replicated.version_advice(self.name)
         unneeded = f"if you have copied the data or do not need it, run {remove}"
+        if self.may_be_empty:
+            return f"a brief takeover may have created that volume, so inspect it; {unneeded}"
         if "@" in self.slot:
             return f"{unneeded}; otherwise let the workload's `every` select {self.node}"
         return f"{unneeded}; otherwise move the replica back, but {self.reattach_warning}"
@@ -86,7 +90,7 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
         """Return the next command to run; show it together with `remedies`."""
         if self.is_duplicate:
             return f"edgectl cp volume/{self.name}:/ ./duplicate"
-        if self.is_replicated or "@" in self.slot:
+        if self.is_replicated or self.may_be_empty or "@" in self.slot:
             return "edgectl volumes"
         return f"edgectl volumes reattach {self.name}"
 
@@ -144,6 +148,7 @@ def find_left_behind_volumes(
                     runs_on=runs_on,
                     is_duplicate=not unit and _is_duplicate(volume, target),
                     is_replicated=bool(unit),
+                    may_be_empty=_may_be_newer(volume, target),
                 )
             )
     return tuple(sorted(left, key=lambda each: each.name))
@@ -172,9 +177,21 @@ def unused_image_volumes(
 
 def _is_duplicate(volume: VolumeStatus, target: NodeView | None) -> bool:
     """Return whether the replica has been on ``target`` since before a volume was created."""
+    return any(0 < each.since_term < volume.created_term for each in _namesakes(volume, target))
+
+
+def _may_be_newer(volume: VolumeStatus, target: NodeView | None) -> bool:
+    """Return whether a volume may have been created after its namesake on ``target``.
+
+    A device records no term for a volume if the replica has left before the volume is listed.
+    """
+    terms = (each.created_term for each in _namesakes(volume, target) if each.since_term)
+    return any(not 0 < volume.created_term <= term for term in terms)
+
+
+def _namesakes(volume: VolumeStatus, target: NodeView | None) -> list[VolumeStatus]:
     stored = target.volumes if target else None
-    same = (e for e in stored or () if (e.slot, e.volume) == (volume.slot, volume.volume))
-    return any(0 < each.since_term < volume.created_term for each in same)
+    return [e for e in stored or () if (e.slot, e.volume) == (volume.slot, volume.volume)]
 
 
 def _is_managed(

@@ -39,7 +39,7 @@ from edge.documents.older_releases import compatible
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
-from edge.placement import Placement, Unmatched, Unplaced, cdi
+from edge.placement import Placement, Unmatched, Unplaced, cdi, data_moves
 from edge.site_features import TRANSITIONS_FEATURE
 from edge.status.replicated_data import replicating_workload
 from edge.status.running_revisions import container_revision
@@ -447,16 +447,24 @@ def _with_device_state(
     if _is_unreachable(device, link):
         is_gone = link.state in FAILOVER_STATES
         stuck = _takeover_problem(candidates[device.site], Slot(row.slot)) if is_gone else ""
+        waits_for_data = bool(row.wanted) and _waits_for_data(view, row, device)
+        if waits_for_data and link.state not in NO_UPLINK_STATES:
+            stuck = f"its data is only on {device.name}"
         connection = "offline" if link.state == "heard" else link.state
         row = _mark_unknown(row, connection, stuck)
         if link.state in NO_UPLINK_STATES:
             row = row.with_note("", conditions.create(conditions.MAY_SERVE, "uplink"))
-        return _with_boot_wait(view, row, link)
+        return row if waits_for_data else _with_boot_wait(view, row, link)
     if device.is_report_outdated and is_reported:
         return _mark_unknown(row, "back online, but has not reported yet", "")
     if device.scheduling == "drained" and row.wanted:
         return _with_drain_problem(view, row, device, candidates[device.site])
     return row
+
+
+def _waits_for_data(view: FleetView, row: ReplicaRow, device: DeviceStatus) -> bool:
+    spec = view.targets.spec_for_replica(row.slot, row.revision)
+    return spec is not None and data_moves.waits_for_device(spec[0], row.slot, device.volumes)
 
 
 def _may_have_process(status: ReplicaStatus) -> bool:
