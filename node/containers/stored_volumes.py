@@ -10,13 +10,12 @@ to raise a volume's generation, an empty *record* volume is created whose labels
 with the data.
 """
 
-import hashlib
 import re
 from collections.abc import Collection, Iterable, Mapping
 
 from msgspec import Struct
 
-from edge import names
+from edge import image_volumes, names
 from node.containers import set_aside
 from node.containers.container_spec import (
     REPLICA_ID_LABEL,
@@ -34,8 +33,6 @@ GENERATION_LABEL = f"{TUTTI_PREFIX}.generation"
 SEED_LABEL = f"{TUTTI_PREFIX}.seed"
 SEED_MARKER_SUFFIX = ".seeding"
 """Ends the name of the empty volume that marks another one as incomplete."""
-MAX_REPLICA_NAME_CHARS, MAX_FOLDER_NAME_CHARS = 28, 16
-"""Length limits for the parts of a generated volume name, to keep it under 64 characters."""
 
 
 class StoredVolume(Struct, frozen=True):
@@ -192,9 +189,10 @@ class VolumeListing:
         """Return an `ImageVolume` with an unused name; ``data`` is an anonymous volume to reuse."""
         deployment = names.deployment_of(slot)
         generation = self.next_volume_generation(slot)
-        while volume_name(deployment, _image_volume_name(slot, path, generation)) in self.podman:
+        stem = image_volumes.name_stem(slot, path)
+        while volume_name(deployment, f"{stem}-{generation}") in self.podman:
             generation += 1
-        name = _image_volume_name(slot, path, generation)
+        name = f"{stem}-{generation}"
         data = data or volume_name(deployment, name)
         return ImageVolume(
             slot=slot, path=path, name=name, data=data, generation=generation, revision=revision
@@ -257,22 +255,7 @@ def is_image_volume_name(volume: str) -> bool:
 
 def is_image_volume_of_replica(volume: str, slot: str) -> bool:
     """Return whether a user-facing volume name was generated for this replica's `VOLUME` path."""
-    return volume.rpartition("-")[0].endswith(f"-{_hash(slot)}")
-
-
-def _image_volume_name(slot: str, path: str, generation: int) -> str:
-    """Return a name like ``db-1-data-3fa2c1d0-1``. The hash avoids clashes with named volumes."""
-    replica = _slug(names.replica_of(slot))[:MAX_REPLICA_NAME_CHARS]
-    folder = _slug(path.rpartition("/")[2])[:MAX_FOLDER_NAME_CHARS]
-    return _slug(f"{replica}-{folder}-{_hash(slot)}-{generation}")
-
-
-def _slug(text: str) -> str:
-    return "-".join(re.findall(r"[a-z0-9]+", text.lower()))
-
-
-def _hash(slot: str) -> str:
-    return hashlib.sha256(slot.encode()).hexdigest()[:8]
+    return volume.rpartition("-")[0].endswith(f"-{image_volumes.replica_hash(slot)}")
 
 
 def _parse(labels: Mapping[str, str]) -> ImageVolume | None:
