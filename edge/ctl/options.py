@@ -230,6 +230,12 @@ note_option = click.option(
 allow_unplaced_option = click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
+leave_data_option = click.option(
+    "--leave-data",
+    "leaves_data",
+    is_flag=True,
+    help="Let replicas start without their data, which is not deleted.",
+)
 deployment_argument = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 as_written_option = click.option(
     "--as-written", is_flag=True, help="Use the manifest's images instead of released ones."

@@ -47,6 +47,7 @@ class LocalFolder:
     """The folder on the operator's machine that a volume is meant to start with."""
 
     path: str
+    """It is "" for an ``external`` volume of a Compose file."""
     problem: str = ""
     """Why the folder cannot be sent; "" if it can."""
     is_read_only: bool = False
@@ -187,6 +188,8 @@ class Manifest:
     together: bool = False
     """Whether all workloads are co-located on one device."""
     file: str = field(default="", compare=False)
+    has_implied_name: bool = field(default=False, compare=False)
+    """Whether ``name`` is that of a Compose file or its folder, which other projects may share."""
     section: str = field(default="workload", compare=False)
     """The top-level key used in error messages: ``workload``, or ``services`` for Compose."""
     given: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)

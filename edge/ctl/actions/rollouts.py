@@ -59,7 +59,7 @@ def submit_control(fleet: Fleet, prepared: PreparedControl) -> None:
 
 
 def prepare_undo(
-    fleet: Fleet, name: str, to: int | None, *, is_now: bool = False
+    fleet: Fleet, name: str, to: int | None, *, is_now: bool = False, leaves_data: bool = False
 ) -> PreparedDeploy:
     """Prepare a new revision of a deployment that has the content of an earlier revision."""
     newest = fleet.snapshot.require_deployment(name)
@@ -82,6 +82,7 @@ def prepare_undo(
             replace(made, rollout=newest.rollout), devices, back
         ),
         is_forced=number == newest.version,
+        leaves_data=leaves_data,
         is_now=is_now,
     )
     draft = pipeline.prepare_deploy(fleet, content)

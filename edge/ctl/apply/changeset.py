@@ -21,6 +21,7 @@ from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.loading.request import resolve_request
 from edge.ctl.deploy.planning import planner
+from edge.ctl.deploy.previews import evictions
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet import approval
@@ -52,6 +53,8 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     deletions: tuple[Tombstone, ...] = ()
     unfinished: tuple[str, ...] = ()
     """The unchanged deployments of which an online device still runs an older revision."""
+    label_warnings: tuple[str, ...] = ()
+    """What the label changes in ``nodes`` do to running replicas."""
 
     @property
     def changed_deploys(self) -> tuple[PreparedDeploy, ...]:
@@ -90,13 +93,14 @@ def _device_secrets(documents: Sequence[Document]) -> list[Secret]:
     return [each for each in copies if not each.recipient.startswith(OPERATOR_PREFIX)]
 
 
-def compute_changes(
+def compute_changes(  # noqa: PLR0913 - four are flags
     fleet: Fleet,
     folder: ManifestFolder,
     *,
     is_pruned: bool = False,
     is_dry: bool = False,
     is_as_written: bool = False,
+    leaves_data: bool = False,
 ) -> ChangeSet:
     """Return the changes that would make the fleet match a folder."""
     fleet_name = fleet.context.fleet
@@ -125,12 +129,18 @@ def compute_changes(
             set=folder.fleet.set,
             is_as_written=is_as_written,
             is_dry=is_dry,
+            leaves_data=leaves_data,
         )
         drafts.append(pipeline.fit_and_prepare(fleet, request))
     pruned = _pruned(fleet, folder) if is_pruned else ()
+    replaced = {e.plan.name for e in drafts if e.plan.is_new_version} | {e.name for e in pruned}
+    nodes, label_warnings = evictions.check_label_changes(
+        fleet, nodes, leaves_data=leaves_data, is_dry=is_dry, replaced=replaced
+    )
     return ChangeSet(
         drafts=tuple(drafts),
         nodes=nodes,
+        label_warnings=label_warnings,
         voter_changes=new_voters,
         addresses=addresses,
         deletions=pruned,

@@ -17,7 +17,7 @@ from edge.ctl.commands.shared import confirmation
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import submission
 from edge.ctl.deploy.loading import deployed_reading, local_folders, manifests
-from edge.ctl.deploy.previews import data_warnings, evictions
+from edge.ctl.deploy.previews import data_warnings
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -30,6 +30,7 @@ from edge.ctl.options import (
     build_options,
     deployment_argument,
     global_options,
+    leave_data_option,
     scope_options,
     yes_option,
 )
@@ -61,6 +62,7 @@ def _check_folder(_ctx: click.Context, _param: click.Parameter, path: Path) -> P
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait for each deployment.")
 @yes_option
 @allow_unplaced_option
+@leave_data_option
 @as_written_option
 @scope_options
 @build_options
@@ -76,6 +78,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     timeout: float | None,
     yes: bool,
     allow_unplaced: bool,
+    leaves_data: bool,
     as_written: bool,
     compose: ComposeOptions,
     exit_code: bool,
@@ -100,7 +103,11 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         if not has_queried:  # a prefetch opens a new connection
             fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
         change = changeset.compute_changes(
-            fleet, manifest_folder, is_pruned=prune, is_as_written=as_written
+            fleet,
+            manifest_folder,
+            is_pruned=prune,
+            is_as_written=as_written,
+            leaves_data=leaves_data,
         )
         terminal.print_lines(changeset.format_changes(change))
         fleet_name = fleet.context.fleet
@@ -117,7 +124,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
                 terminal.print_message(warning)
             for warning in draft.plan.warnings:
                 terminal.print_message(f"warning: {draft.plan.name}: {warning}")
-        for warning in evictions.label_eviction_warnings(fleet, change.nodes):
+        for warning in change.label_warnings:
             terminal.print_message(f"warning: {warning}")
         _confirm_changes(change, fleet_name, is_yes=yes)
         address_error = changeset.submit_changes(fleet, change, timeout)

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 @options.note_option
 @yes_option
 @allow_unplaced_option
+@options.leave_data_option
 @click.option(
     "--watch",
     is_flag=True,
@@ -66,6 +67,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     note: str,
     yes: bool,
     allow_unplaced: bool,
+    leaves_data: bool,
     watch: bool,
     verbose: bool,
     is_now: bool,
@@ -86,8 +88,9 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     file, compose = input_files.choose(file, given)
     flags = {"is_yes": yes, "allow_unplaced": allow_unplaced, "is_verbose": verbose}
     if watch:
-        if is_now:
-            raise click.UsageError("--now applies to one revision, so use it without --watch")
+        if is_now or leaves_data:
+            option = "--now" if is_now else "--leave-data"
+            raise click.UsageError(f"{option} applies to one revision, so use it without --watch")
         if scope is not None:
             raise click.UsageError("hand the deployment over first, without --watch")
         if note:
@@ -99,7 +102,8 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
         flags["discovers_files"] = compose.is_discovered
         options = given if compose.is_discovered else compose
         return session.watch(opts.context, file, options, timeout, **flags)
-    _deploy_once(opts, file, compose, timeout, scope=scope, note=note, is_now=is_now, **flags)
+    flags |= {"is_now": is_now, "leaves_data": leaves_data}
+    _deploy_once(opts, file, compose, timeout, scope=scope, note=note, **flags)
     return 0
 
 
@@ -122,6 +126,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
     allow_unplaced: bool,
     is_verbose: bool,
     is_now: bool,
+    leaves_data: bool,
 ) -> None:
     prefetched = prefetch.prefetch_deploy_requests(opts.context)
     from edge.ctl.fleet.fleet import open_fleet
@@ -136,7 +141,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         from edge.ctl.deploy import submission
 
         _check_deployable_alone(file, fleet.context.fleet)
-        draft = _prepare(fleet, file, compose, note)
+        draft = _prepare(fleet, file, compose, note, leaves_data=leaves_data)
         if draft.uploader and file.is_file() and file.with_name("images.lock").is_file():
             from edge.ctl.apply import folder
 
@@ -170,12 +175,16 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         opts.print_json({"name": signed.name, "version": signed.version, "replicas": rows})
 
 
-def _prepare(fleet: "Fleet", file: Path, compose: "ComposeOptions", note: str) -> "PreparedDeploy":
+def _prepare(
+    fleet: "Fleet", file: Path, compose: "ComposeOptions", note: str, *, leaves_data: bool
+) -> "PreparedDeploy":
     from edge.ctl.commands.shared import confirmation
     from edge.ctl.deploy.loading import deployed_reading, manifests
 
     parsed = manifests.load_manifest(file, deployed_reading.with_lookup(fleet, compose))
-    return confirmation.prepare_with_notices(fleet, parsed, compose, note=note)
+    return confirmation.prepare_with_notices(
+        fleet, parsed, compose, note=note, leaves_data=leaves_data
+    )
 
 
 @click.command()

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from edge.ctl import diagnostics, health_rows
 from edge.ctl.deploy.fitting import changed_defaults
+from edge.ctl.deploy.previews.separations import other_mounts
 from edge.ctl.diagnostics import LocalState
 from edge.ctl.fleet import leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
@@ -79,6 +80,7 @@ def _advice(error: EdgeError) -> str:
 
 def _collect_local_state(fleet: Fleet, rows: FleetRows) -> LocalState:
     operator, ends_at = _operator(fleet)
+    anonymous = [each for row in rows.nodes for each in row.volumes or () if each.from_image]
     return LocalState(
         now=fleet.now(),
         hub_clock=fleet.hub.get_hub_time(),
@@ -91,7 +93,10 @@ def _collect_local_state(fleet: Fleet, rows: FleetRows) -> LocalState:
             fleet.hub.list_signed_documents("deployment/"), fleet.ledger
         ),
         pending_defaults={
-            name: tuple(changed_defaults.describe_pending_defaults(deployment))
+            name: (
+                *changed_defaults.describe_pending_defaults(deployment),
+                *other_mounts.describe_refused_overlaps(deployment, anonymous),
+            )
             for name, deployment in fleet.snapshot.deployments().items()
         },
         placement=tuple(_diagnose_placement(fleet, rows)),

@@ -26,6 +26,7 @@ from edge.ctl.options import (
     DURATION_PARAM,
     GlobalOptions,
     global_options,
+    leave_data_option,
     yes_option,
 )
 from edge.ctl.output import tables, terminal
@@ -76,15 +77,22 @@ def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 @click.argument("name", shell_complete=COMPLETE_NODES)
 @click.argument("labels", nargs=-1, metavar="KEY=VALUE|KEY-...")
 @click.option("--site", help="Label every device of this site instead of NAME.")
+@leave_data_option
 @yes_option
 @global_options
-def label(
-    opts: GlobalOptions, name: str, labels: tuple[str, ...], site: str | None, *, yes: bool
+def label(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions,
+    name: str,
+    labels: tuple[str, ...],
+    site: str | None,
+    *,
+    leaves_data: bool,
+    yes: bool,
 ) -> None:
     """Set (role=sensor) or remove (role-) a device's labels.
 
-    If the change would move a replica away from its data, this warns and, on a terminal, asks for
-    confirmation.
+    A change that would take a replica off the device with its data is refused. Use `edgectl move`
+    first, or --leave-data.
 
     Without --site, this also approves a device that was never approved, unless its join token may
     have leaked.
@@ -109,12 +117,12 @@ def label(
                 continue
             is_approval = not site and _is_approved_by_label(fleet, device)
             changed.append(document.with_approval_mark(None) if is_approval else document)
-        warnings = evictions.label_eviction_warnings(fleet, changed)
+        documents, warnings = evictions.check_label_changes(fleet, changed, leaves_data=leaves_data)
         for warning in warnings:
             terminal.print_message(f"  warning: {warning}")
         if warnings:
             terminal.confirm_or_abort("Change the labels anyway?", is_yes=yes)
-        _submit(fleet, changed, lambda doc: tables.format_labels(doc.labels) or "no labels")
+        _submit(fleet, [*documents], lambda doc: tables.format_labels(doc.labels) or "no labels")
         if is_approval:
             terminal.print_message(f"{name}: also approved the device ({devices[0].id})")
 

@@ -140,6 +140,8 @@ def _plan_drafts(
         )
         if why := changeset.ownership_conflict(change, manifest_folder):
             terminal.print_message(why)
+        for warning in change.label_warnings:
+            terminal.print_message(f"warning: {warning}")
         rows = changeset.fleet_setting_changes(change)
         settings = [f"{name}: {what} {how}" for name, what, how in rows]
         return change.drafts, [*settings, *_secret_changes(change.drafts)]

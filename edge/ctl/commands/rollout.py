@@ -19,6 +19,7 @@ from edge.ctl.options import (
     DURATION_PARAM,
     GlobalOptions,
     global_options,
+    leave_data_option,
     site_option,
     yes_option,
 )
@@ -149,6 +150,7 @@ def abort(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     "--now", "is_now", is_flag=True, help="Ignore waves, update windows and busy replicas."
 )
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait.")
+@leave_data_option
 @yes_option
 @global_options
 def roll_back(  # noqa: PLR0913 - one parameter for each option
@@ -158,6 +160,7 @@ def roll_back(  # noqa: PLR0913 - one parameter for each option
     to: int | None,
     is_now: bool,
     timeout: float | None,
+    leaves_data: bool,
     yes: bool,
 ) -> None:
     """Roll NAME back by deploying an earlier revision as a new one.
@@ -172,7 +175,7 @@ def roll_back(  # noqa: PLR0913 - one parameter for each option
             terminal.confirm_or_abort(f"Finish revision {revision.version} now?", is_yes=yes)
             rollouts.finish_undo(fleet, revision, timeout)
         else:
-            draft = rollouts.prepare_undo(fleet, name, to, is_now=is_now)
+            draft = rollouts.prepare_undo(fleet, name, to, is_now=is_now, leaves_data=leaves_data)
             confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True, is_wide=opts.is_wide)
             rollouts.submit_undo(fleet, draft, timeout, is_now=is_now)
             revision = draft.deployment

@@ -15,14 +15,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import control_labels, manifest
-from edge.api.deployments import Status
 from edge.ctl.actions import stops
 from edge.ctl.apply import export
 from edge.ctl.commands.shared import confirmation
 from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning import site_exceptions
-from edge.ctl.deploy.previews import data_warnings
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import finished_jobs, overrides, undo, wave_resolution
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
@@ -34,6 +32,7 @@ from edge.ctl.options import (
     allow_unplaced_option,
     deployment_argument,
     global_options,
+    leave_data_option,
     site_option,
     yes_option,
 )
@@ -73,6 +72,7 @@ class ScaleRequest(Struct, frozen=True, kw_only=True):
     timeout: float
     is_yes: bool
     allow_unplaced: bool = True
+    leaves_data: bool = False
     site: str = ""
 
     @property
@@ -92,9 +92,17 @@ class ScaleRequest(Struct, frozen=True, kw_only=True):
 @TIMEOUT_OPTION
 @yes_option
 @allow_unplaced_option
+@leave_data_option
 @global_options
 def scale(  # noqa: PLR0913 - one parameter for each option
-    opts: GlobalOptions, name: str, count: int, *, timeout: float, yes: bool, allow_unplaced: bool
+    opts: GlobalOptions,
+    name: str,
+    count: int,
+    *,
+    timeout: float,
+    yes: bool,
+    allow_unplaced: bool,
+    leaves_data: bool,
 ) -> None:
     """Run N replicas of NAME until the next deploy.
 
@@ -110,6 +118,7 @@ def scale(  # noqa: PLR0913 - one parameter for each option
         timeout=timeout,
         is_yes=yes,
         allow_unplaced=allow_unplaced or count == 0,
+        leaves_data=leaves_data,
     )
     _run(opts, request)
 
@@ -146,15 +155,25 @@ def stop(opts: GlobalOptions, name: str, site: str, *, timeout: float, yes: bool
 @TIMEOUT_OPTION
 @yes_option
 @allow_unplaced_option
+@leave_data_option
 @global_options
 def start(  # noqa: PLR0913 - one parameter for each option
-    opts: GlobalOptions, name: str, site: str, *, timeout: float, yes: bool, allow_unplaced: bool
+    opts: GlobalOptions,
+    name: str,
+    site: str,
+    *,
+    timeout: float,
+    yes: bool,
+    allow_unplaced: bool,
+    leaves_data: bool,
 ) -> None:
     """Start NAME again, as it was before `edgectl stop`.
 
     NAME is a deployment (shop) or a workload (shop/web). Exit codes are those of `edgectl deploy`.
     A site that was stopped with --site starts only with --site.
     """
+    if site and leaves_data:
+        raise click.UsageError("--leave-data needs a new revision, so use it without --site")
     request = ScaleRequest(
         verb="start",
         target=name,
@@ -164,6 +183,7 @@ def start(  # noqa: PLR0913 - one parameter for each option
         is_yes=yes,
         site=site,
         allow_unplaced=allow_unplaced,
+        leaves_data=leaves_data,
     )
     _run(opts, request)
 
@@ -202,7 +222,6 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
             steps = deploy_steps(signed, allow_unplaced=request.allow_unplaced, explained=explained)
             timeout = request.explicit_timeout
             status = watch.wait_for_revision(fleet, steps, timeout)  # a full timeout again
-            _warn_of_missing_data(draft, status)
     rows = [tables.replica_to_json(row) for row in status.replicas]
     opts.print_json({"name": signed.name, "version": signed.version, "replicas": rows})
 
@@ -229,18 +248,6 @@ def _reduced_workloads(before: Deployment, after: Deployment, request: ScaleRequ
     selected = targets.matching_workloads(after, request.target)
     names = {each.name for each in selected if each.replicas <= counts.get(each.name, 0)}
     return names | set(counts) if request.is_stop and request.target == after.name else names
-
-
-def _warn_of_missing_data(draft: PreparedDeploy, status: Status) -> None:
-    """Warn of replicas that left their data behind, because a device failed after the preview."""
-    actual = {row.slot: row.node for row in status.replicas if row.wanted and row.node}
-    changes = [
-        replace(each, node=actual[each.slot])
-        for each in draft.plan.changes
-        if actual.get(each.slot, each.node) != each.node
-    ]
-    for warning in data_warnings.missing_data_warnings(draft.impact_input, changes):
-        terminal.print_message(f"warning: {warning}")
 
 
 def _revision_to_change(
@@ -367,6 +374,7 @@ def _prepare(
         is_forced=changed.version != newest.version,
         # A dry run seals no secrets. Stopping needs none, so it works without access to them.
         is_dry=request.is_stop,
+        leaves_data=request.leaves_data,
     )
     fleet.snapshot.require_unchanged(newest, f"cannot {request.verb} {request.target}")
     draft = pipeline.prepare_deploy(fleet, content)

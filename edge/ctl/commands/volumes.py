@@ -9,7 +9,14 @@ from edge.ctl.commands.accept_loss import accept_loss
 from edge.ctl.commands.shared import backups
 from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options, site_option, yes_option
+from edge.ctl.options import (
+    DURATION_PARAM,
+    GlobalOptions,
+    global_options,
+    leave_data_option,
+    site_option,
+    yes_option,
+)
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, data_holders, volumes
@@ -261,13 +268,17 @@ def promote(  # noqa: PLR0913 - one for each option
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME@NODE")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait for the replica.")
+@leave_data_option
 @yes_option
 @global_options
-def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool) -> None:
+def reattach(
+    opts: GlobalOptions, name: str, *, timeout: float | None, leaves_data: bool, yes: bool
+) -> None:
     """Move a replica back to the device where it left a volume behind.
 
     Data that the replica has written on its current device stays there, and is neither merged nor
-    deleted. This deploys a new revision, and has the exit codes of `edgectl deploy`.
+    deleted. If it has a volume there, this needs --leave-data. This deploys a new revision, and has
+    the exit codes of `edgectl deploy`.
     """
     from edge.ctl.deploy import submission
     from edge.ctl.deploy.reattach import prepare_volume_reattach
@@ -294,7 +305,7 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
             problem = f"cannot reattach {row.name}: {volume.slot} belongs to its device"
             advice = f"to use the volume, let the workload's `every` select {volume.node}"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
-        draft = prepare_volume_reattach(fleet, volume)
+        draft = prepare_volume_reattach(fleet, volume, leaves_data=leaves_data)
         terminal.print_message(f"{volume.slot} moves from {volume.runs_on} to {volume.node}")
         terminal.print_message(f"warning: {volume.reattach_warning}")
         terminal.confirm_or_abort("Move the replica?", is_yes=yes)

@@ -104,14 +104,11 @@ def _merge_notices(notices: Iterable[_PlacedNotice]) -> Iterator[str]:
 def unsent_folder_warnings(local: Mapping[str, LocalFolder]) -> Iterator[str]:
     """Yield a warning for each volume whose folder cannot be sent, for commands without a fleet."""
     for volume, folder in local.items():
-        if folder.problem and folder.is_required:
+        if folder.problem:
+            subject = f"{folder.path} cannot be sent" if folder.path else f"{volume} is not sent"
             effect = f"`deploy` fails unless volume {volume} exists"
-            yield warning_line(f"{folder.path} cannot be sent, so {effect}: {folder.problem}")
-        elif folder.problem:
-            yield warning_line(
-                f"{folder.path} is not sent, so volume {volume} starts empty: "
-                f"{folder.problem}; `edgectl plan` prints the command that fills it"
-            )
+            advice = "`edgectl plan` prints the command that fills it"
+            yield warning_line(f"{subject}, so {effect}: {folder.problem}; {advice}")
 
 
 def ignored_variable_notices(values: Mapping[str, str]) -> Iterator[str]:

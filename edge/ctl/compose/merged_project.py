@@ -42,6 +42,7 @@ class LoadedProject(msgspec.Struct, frozen=True, kw_only=True):
     """A Compose project after interpolation and merging."""
 
     name: str
+    has_written_name: bool
     top: YamlCursor
     services: Mapping[str, YamlCursor]
     """The selected services, each with its ``extends`` resolved."""
@@ -88,6 +89,7 @@ def load_project(text: str, request: ConversionRequest, files: ProjectFiles) -> 
         reader.warn(warning)
     return LoadedProject(
         name=syntax.to_manifest_name(name),
+        has_written_name=bool(chosen),
         top=top,
         services=services,
         variables=scope.values,

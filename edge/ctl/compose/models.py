@@ -18,6 +18,7 @@ from edge.ctl.compose.secret_rules import SecretRules
 from edge.ctl.compose.selection import ReadingLookup
 from edge.ctl.compose.sources import SourceFiles
 from edge.folders import FolderContents
+from edge.manifest.drafts import LocalFolder
 from edge.manifest.line_numbers import KeyPath
 from edge.model.folders import Folder, FolderEntry
 
@@ -119,6 +120,8 @@ class VolumeMapping(msgspec.Struct, frozen=True):
     name: str
     source: str
     at: YamlCursor
+    unsent: LocalFolder | None = None
+    """The data that Docker would mount there, if it is never sent."""
 
 
 class ReadingDifference(msgspec.Struct, frozen=True):

@@ -19,7 +19,8 @@ from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
 from edge.ctl.deploy.previews.layout_edits import remounts
 from edge.ctl.deploy.previews.plan import without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import finished_jobs, leader_rules
+from edge.ctl.deploy.previews.separations import refusal
+from edge.ctl.deploy.revisions import finished_jobs, leader_rules, project_names
 from edge.ctl.deploy.revisions.layout_edits import reused_names
 from edge.ctl.deploy.revisions.older_releases import outdated_sites
 from edge.ctl.fleet.fleet import Fleet
@@ -39,6 +40,7 @@ def prepare_from_manifest(  # noqa: PLR0913 - options of the commands
     *,
     is_dry: bool = False,
     is_temporary: bool = False,
+    leaves_data: bool = False,
     note: str = "",
 ) -> PreparedDeploy:
     """Resolve a manifest's images and preview the deploy; hub and registries answer in parallel."""
@@ -54,6 +56,7 @@ def prepare_from_manifest(  # noqa: PLR0913 - options of the commands
         can_retry=True,
         is_as_written=options.is_as_written or is_temporary,
         is_temporary=is_temporary,
+        leaves_data=leaves_data,
         note=note,
         is_dry=is_dry,
     )
@@ -112,7 +115,7 @@ def prepare_deploy(
     fleet: Fleet, request: DeployRequest, *, is_manifest: bool = False
 ) -> PreparedDeploy:
     """Return the next revision, unsigned, with a preview of its effects."""
-    planned, draft = _draft_revision(fleet, request)
+    planned, draft, data_problem = _draft_with_data_check(fleet, request, is_manifest=is_manifest)
     if not is_manifest:  # `manifest_warnings` knows the format of the file
         after = draft.deployment
         is_compose = all(map(privileges.is_from_compose, after.workloads))
@@ -125,9 +128,12 @@ def prepare_deploy(
         draft.before, planned.failover.inputs, planned.current_nodes
     )
     problem = leader_problem or _reused_name_problem(fleet, draft)
+    if not problem and request.has_implied_name:
+        problem = project_names.other_project_problem(draft.running, draft.deployment)
     if not problem and (is_manifest or _mounts_other_volumes(draft)):
         inputs = replace(draft.impact_input, before=draft.running)
         problem = remounts.separated_volume_problem(inputs, draft.plan.changes)
+    problem = problem or data_problem
     # An old device that has joined since the deploy must not block a stop, a move or an undo.
     was_checked = not is_manifest and outdated_sites.needs_upgraded_sites(draft.before)
     adds_hold = draft.before and draft.deployment.held_sites.keys() - draft.before.held_sites.keys()
@@ -141,6 +147,20 @@ def prepare_deploy(
     if not request.is_dry or (leader_problem and is_manifest):
         raise ConfigError(problem)
     return replace(draft, plan=replace(draft.plan, warnings=(problem, *draft.plan.warnings)))
+
+
+def _draft_with_data_check(
+    fleet: Fleet, request: DeployRequest, *, is_manifest: bool
+) -> tuple[PlannedRevision, PreparedDeploy, str]:
+    """Return the next revision, and the refusal if it leaves data without ``--leave-data``."""
+    planned, draft = _draft_revision(fleet, request)
+    separations = refusal.find_separations(fleet, request, planned, draft, is_manifest=is_manifest)
+    if not request.leaves_data:
+        return planned, draft, refusal.format_refusal(separations)
+    if any(each.node for each in separations):
+        planned, draft = _draft_revision(fleet, refusal.with_leave_data(request, separations))
+    warnings = (*refusal.format_consequences(separations), *draft.plan.warnings)
+    return planned, replace(draft, plan=replace(draft.plan, warnings=warnings)), ""
 
 
 def _draft_revision(fleet: Fleet, request: DeployRequest) -> tuple[PlannedRevision, PreparedDeploy]:

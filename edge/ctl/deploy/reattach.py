@@ -21,11 +21,13 @@ from edge.ctl.rollout.current_revision import CurrentRevision
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, workload_of
-from edge.placement import Load, data_moves
+from edge.placement import Load, colocation, data_moves, volumes
 from edge.placement.left_behind import LeftBehindVolume
 
 
-def prepare_volume_reattach(fleet: Fleet, volume: LeftBehindVolume) -> PreparedDeploy:
+def prepare_volume_reattach(
+    fleet: Fleet, volume: LeftBehindVolume, *, leaves_data: bool
+) -> PreparedDeploy:
     """Return an unsigned revision that moves a replica back to the device with its volume.
 
     Raises `CommandExit` if the replica would not move.
@@ -42,7 +44,15 @@ def prepare_volume_reattach(fleet: Fleet, volume: LeftBehindVolume) -> PreparedD
             f" run `edgectl volumes promote {volume.name} --from ID` (see `edgectl volumes`)"
         )
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
-    return prepare_reassignment(fleet, volume.slot, volume.node, problem)
+    draft = prepare_reassignment(fleet, volume.slot, volume.node, problem)
+    workload = draft.deployment.workloads_by_name[workload_of(volume.slot)]
+    source = draft.impact_input.nodes[volume.runs_on]
+    members = colocation.colocated_replicas(placement.ask(draft.deployment, workload), volume.slot)
+    has_data = any(volumes.data_on_node(source, slot, each.workload) for slot, each in members)
+    if has_data and not leaves_data:
+        advice = "compare both with `edgectl cp`, and add --leave-data to choose this volume"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {volume.reattach_warning}; {advice}")
+    return draft
 
 
 def prepare_reassignment(fleet: Fleet, slot: str, node: str, problem: str) -> PreparedDeploy:

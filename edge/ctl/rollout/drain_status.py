@@ -4,7 +4,7 @@ The hub and the devices do the work (`hub.placement.moves`, `node.failover.state
 this module only reports on it.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 
 from msgspec.structs import replace
@@ -13,8 +13,8 @@ from edge import conditions, control_labels, leaders, placement, substitution
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.model import Failover
-from edge.names import Slot, deployment_of, workload_of
-from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
+from edge.names import NodeName, Slot, deployment_of, workload_of
+from edge.placement import Held, NodeView, replica_counts, slot_kinds, volumes
 from edge.services import log_policy, policy
 from edge.status import leadership
 from edge.util.text_utils import join_truncated, pluralise
@@ -171,24 +171,14 @@ def _missing_key(held: Held, node: NodeView) -> str:
     return label or substitution.missing_value(held.workload, node)
 
 
-def eviction_warnings(
-    nodes: Iterable[NodeView], current: Mapping[Slot, Held], deployments: Mapping[str, Deployment]
-) -> tuple[str, ...]:
-    """Warn of replicas that a label change would take from their data, or leave without a value."""
-    by_name = {node.name: node for node in nodes}
-    warnings = []
+def missing_label_warnings(
+    nodes: Mapping[NodeName, NodeView], current: Mapping[Slot, Held]
+) -> Iterator[str]:
+    """Warn of replicas that a label change would leave without a value."""
     for slot, held in sorted(current.items()):
-        node = by_name.get(held.node)
+        node = nodes.get(held.node)
         if node and (label := _missing_key(held, node)):
-            warnings.append(f"{slot} will stop on {node.name}, because it needs label {label}")
-        if node is None or slot_kinds.is_per_device(held.workload):
-            continue
-        data = volumes.data_on_node(node, slot, held.workload)
-        group = colocation.colocated_workloads(deployments[deployment_of(slot)], held.workload)
-        if data and any(placement.eligible(w, site=node.site, labels=node.labels) for w in group):
-            stays = f"its data in {join_truncated(data)} stays on this device"
-            warnings.append(f"{slot} will be evicted from {node.name}; {stays}")
-    return tuple(warnings)
+            yield f"{slot} will stop on {node.name}, because it needs label {label}"
 
 
 def remaining_replicas(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tuple[ReplicaRow, ...]:

@@ -14,6 +14,7 @@ from edge.ctl.compose.models import (
 )
 from edge.ctl.compose.service import mounts, syntax
 from edge.ctl.compose.service.mounts import ComposeMount
+from edge.manifest.drafts import LocalFolder
 
 
 def as_volume(
@@ -27,7 +28,8 @@ def as_volume(
     if has_content and folder not in service.project.writable_folders:
         mount = replace(mount, is_read_only=False)  # so that it can be filled while it is in use
     yield mounts.volume_field(mount, name)
-    yield VolumeMapping(name, named_after, mount.at)
+    home = LocalFolder(mount.source, "it is in your home folder", mount.is_read_only)
+    yield VolumeMapping(name, named_after, mount.at, home if mount.source.startswith("~") else None)
     if named_after != folder:
         problem = f"{mount.source} is the volume {name!r}, which other files' mounts of {folder}"
         yield Notice(f"{problem} do not share; to share data, use a named volume", mount.at)

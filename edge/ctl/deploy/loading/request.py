@@ -79,6 +79,10 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Workload name → the manifest's image, for the workloads with deploy keys."""
     image_lookup: images.ManifestImages | None = None
     """The lookup that resolved the manifest's images, which can also read released ones."""
+    has_implied_name: bool = False
+    """Whether ``name`` is that of a Compose file or its folder."""
+    leaves_data: bool = False
+    """Whether replicas may start without their data."""
     is_as_written: bool = False
     """Whether the manifest's images replace released ones."""
     sets_holds: bool = False
@@ -152,6 +156,7 @@ def build_request(
         port_conflict_error=lambda conflict: manifest.port_error(parsed, *conflict),
         rollout=parsed.rollout.template if parsed.rollout else None,
         together=parsed.together,
+        has_implied_name=parsed.has_implied_name,
         default_failover=frozenset(w.name for w in parsed.workloads if w.has_default_failover),
         implied_timeouts=frozenset(w.name for w in parsed.workloads if w.has_implied_timeout),
         literal_placeholders=parsed.literal_placeholders,

@@ -1,6 +1,6 @@
 """Step 4 of a deploy: predict what the revision changes, and warn of risks.
 
 * `by_site` summarises the preview for many sites.
-* `data_warnings` warns of data that could be lost or exposed.
+* `separations` refuses to take a replica from its data, and `data_warnings` has the other risks.
 * `layout_edits` has the warnings about renames and about changes of volumes or failover modes.
 """

@@ -1,19 +1,57 @@
-"""Finds replicas that a label change would move away from their data."""
+"""Refuses a label change that would take a replica off the device with its data."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
+from msgspec.structs import replace
+
+from edge import control_labels
+from edge.ctl.deploy.previews.separations import other_devices, refusal
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.rollout import drain_status
 from edge.documents import Node
+from edge.errors import ConfigError
+from edge.names import deployment_of
 
 
-def label_eviction_warnings(fleet: Fleet, changed: Sequence[Node]) -> tuple[str, ...]:
-    """Return a warning for each replica that a label change would move away from its data."""
+def check_label_changes(
+    fleet: Fleet,
+    changed: Sequence[Node],
+    *,
+    leaves_data: bool,
+    is_dry: bool = False,
+    replaced: Collection[str] = (),
+) -> tuple[tuple[Node, ...], tuple[str, ...]]:
+    """Return the device settings to sign, and warnings; raise if a replica would lose its data.
+
+    ``replaced`` names the deployments that the same command revises or deletes.
+    """
     if not changed:
-        return ()
+        return (), ()
     known = fleet.snapshot.deployments()
-    current = device_rows.current_replica_assignments(fleet.snapshot.replicas(), known.values())
+    assigned = device_rows.current_replica_assignments(fleet.snapshot.replicas(), known.values())
+    current = {slot: e for slot, e in assigned.items() if deployment_of(slot) not in replaced}
     views = device_rows.scheduler_views(fleet.snapshot.nodes(), fleet.ledger)
-    relabelled = device_rows.with_signed_labels(views, changed)
-    return drain_status.eviction_warnings(relabelled, current, known)
+    before = {each.name: each for each in views}
+    relabelled = {each.name: each for each in device_rows.with_signed_labels(views, changed)}
+    warnings = tuple(drain_status.missing_label_warnings(relabelled, current))
+    evicted = tuple(
+        other_devices.find_evicted_replicas(before, before | relabelled, current, known)
+    )
+    if evicted and not leaves_data:
+        problem = f"cannot change the labels: {refusal.format_refusal(evicted)}"
+        if not is_dry:
+            raise ConfigError(problem)
+        return tuple(changed), (problem, *warnings)
+    documents = (
+        _release(document, {each.workload for each in evicted if each.node == document.name})
+        for document in changed
+    )
+    return tuple(documents), (*refusal.format_consequences(evicted), *warnings)
+
+
+def _release(document: Node, workloads: Collection[str]) -> Node:
+    if not workloads:
+        return document
+    labels = control_labels.with_released_workloads(document.labels, workloads)
+    return replace(document, labels=labels)

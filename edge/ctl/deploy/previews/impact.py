@@ -139,12 +139,7 @@ def add_rollout_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
         losses=tuple(_describe_downtime(staged, inputs)),
         shortages=truncate_device_warnings(_memory_shortages(staged, inputs)),
         notes=(*staged.notes, *outdated, *_emulated(staged, inputs)),
-        warnings=(
-            *_fresh_volumes(staged, inputs),
-            *_unmounted_volumes(staged, inputs),
-            *_empty_first_wave(staged, inputs),
-            *_short_deadline(inputs.after),
-        ),
+        warnings=(*_empty_first_wave(staged, inputs), *_short_deadline(inputs.after)),
     )
 
 
@@ -170,54 +165,6 @@ def _empty_first_wave(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             f"wave 1 ({revision_diff.format_wave(rollout.waves[0])}) has no device that runs"
             f' {plan.name}, so updates can pause there; begin `waves` with a count, such as "1"'
         )
-
-
-def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
-    """Warn if a new replica gets empty `VOLUME` paths because the old one is still running."""
-    beside = {each.workload for each in plan.changes if each.order == "start-first"}
-    rollout = inputs.after.rollout
-    for name in sorted(beside):
-        remedy = (
-            'use order = "stop-first", a rolling or canary strategy, and max_unavailable above 0'
-        )
-        if rollout and order.stops_for_image_volumes(rollout, inputs.new_workloads[name].order):
-            remedy = 'upgrade its devices to 0.4 or later, or use order = "stop-first"'
-        old = inputs.old_image_volumes.get(name, ())
-        if paths := [each for each in inputs.image_volumes.get(name, ()) if each in old]:
-            yield (
-                f"{name}: the new replica starts beside the old one, so it gets a "
-                f"fresh volume for {join_truncated(paths)} (a VOLUME of its image). The old "
-                f"data is kept (see `edgectl volumes`). To reuse it, {remedy}; "
-                "if it is not needed, add the path to `tmpfs`"
-            )
-
-
-def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
-    """Warn if a changed workload no longer mounts a `VOLUME` path of its previous image."""
-    changed = {each.workload for each in plan.changes if each.node}
-    for name in sorted(changed & inputs.old_image_volumes.keys()):
-        new = {*inputs.image_volumes.get(name, ()), *_remounted_paths(plan, inputs, name)}
-        if paths := [each for each in inputs.old_image_volumes[name] if each not in new]:
-            yield (
-                f"{name}: the data in {join_truncated(paths)} (a VOLUME of its previous image) is "
-                "no longer mounted. To keep using it, find its volume with `edgectl volumes` "
-                "and add that name to the workload's `volumes`"
-            )
-
-
-def _remounted_paths(plan: DeployPlan, inputs: ImpactInput, name: str) -> set[str]:
-    """Return the mount paths of workload ``name`` that keep their data from an anonymous volume.
-
-    That is the case if the new revision mounts, by name, the anonymous volume that each replica
-    already has on its device.
-    """
-    sources = {each.target: each.source for each in inputs.new_workloads[name].volumes}
-    for change in (each for each in plan.changes if each.workload == name and each.node):
-        device = inputs.nodes.get(NodeName(change.before or change.node))
-        stored = device.volumes if device else None
-        own = {e.volume for e in stored or () if e.from_image and e.slot == change.slot}
-        sources = {path: source for path, source in sources.items() if source in own}
-    return set(sources)
 
 
 def _devices(inputs: ImpactInput, changes: Iterable[ReplicaChange]) -> list[NodeView]:

@@ -4,13 +4,14 @@ A seed is the copy of a local folder that a new volume starts with.
 """
 
 import shlex
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from msgspec.structs import replace
 
 from edge import folders
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.ctl.deploy.previews.separations.stored_data import Separation
 from edge.documents import Deployment
 from edge.errors import ConfigError
 from edge.folders import GIT_FOLDER
@@ -45,9 +46,8 @@ def add_seed_notes(
             warnings.append(refusal)
             continue
         if (seed := seeds.get(volume)) is None:
-            if new:
-                warnings.append(_format_unsent_warning(inputs, volume, source, new))
-            if source.problem and (existing := [node for node in digests if node not in new]):
+            existing = [node for node in digests if node not in new]
+            if source.path and source.problem and existing:
                 advice = _format_update_advice(after, volume, source, existing)
                 warnings.append(f"edits to {source.path} are not sent: {source.problem}. {advice}")
             continue
@@ -72,10 +72,7 @@ def add_seed_notes(
 def check_outgrown_mounts(
     plan: DeployPlan, inputs: ImpactInput, local: Mapping[str, LocalFolder]
 ) -> None:
-    """Raise if an empty or old volume would replace a folder that is mounted now.
-
-    Also raise if a required folder would start empty.
-    """
+    """Raise if an empty or old volume would replace a folder that is mounted now."""
     refusals = (_outgrown_mount_refusal(plan, inputs, *each) for each in sorted(local.items()))
     if message := "\n".join(filter(None, refusals)):
         raise ConfigError(message)
@@ -86,7 +83,7 @@ def _outgrown_mount_refusal(
 ) -> str:
     """Return the error for an empty or outdated volume in place of a signed folder, or ""."""
     if not _replaces_sent_folder(inputs, volume, source):
-        return _unsent_folder_refusal(plan, inputs, volume, source)
+        return ""
     digests = _seed_digests_by_device(plan, inputs, volume)
     if (seed := volumes.seeds_by_volume(inputs.after.workloads).get(volume)) is not None:
         current = {None, folders.digest(seed)}
@@ -112,16 +109,40 @@ def _outgrown_mount_refusal(
     )
 
 
-def _unsent_folder_refusal(
-    plan: DeployPlan, inputs: ImpactInput, volume: str, source: LocalFolder
-) -> str:
-    """Return the error for a required folder, or "". An existing volume was filled by hand."""
-    if not (source.problem and source.is_required):
-        return ""
-    if None not in _seed_digests_by_device(plan, inputs, volume).values():
-        return ""
-    problem = f"cannot deploy {plan.name}: {source.path} cannot be sent: {source.problem}"
-    return f"{problem}. To start empty instead, mount a named volume in its place"
+def find_unfilled_volumes(
+    plan: DeployPlan, inputs: ImpactInput, local: Mapping[str, LocalFolder]
+) -> Iterator[Separation]:
+    """Yield the volumes that would be created empty, because their data cannot be sent.
+
+    A volume that exists was filled by hand, or has been in use.
+    """
+    workloads = inputs.after.workloads
+    unseeded = volumes.all_data_volumes(workloads) - volumes.seeds_by_volume(workloads).keys()
+    for volume in sorted(local.keys() & unseeded):
+        source = local[volume]
+        users = {e.name for e in inputs.old_workloads.values() if volume in volumes.data_volumes(e)}
+        assigned = {each.before for each in plan.changes if each.workload in users}
+        digests = _seed_digests_by_device(plan, inputs, volume).items()
+        nodes = [node for node, digest in digests if digest is None and node not in assigned]
+        if not nodes or _replaces_sent_folder(inputs, volume, source):
+            continue
+        problem = f"volume {volume} on {join_truncated(nodes)} would start empty"
+        problem += f", without {source.path}" if source.path else ""
+        yield Separation(
+            problem=f"{problem}: {source.problem}" if source.problem else problem,
+            remedy=_format_fill_advice(f"{plan.name}/{volume}", source, nodes),
+        )
+
+
+def _format_fill_advice(volume: str, source: LocalFolder, nodes: list[str]) -> str:
+    home = "~/" if source.path.startswith("~/") else ""  # the shell expands it unless it is quoted
+    folder = home + shlex.quote(source.path.removeprefix(home) or "FOLDER")
+    command = f"{shlex.join(COPY_COMMAND)} --archive {folder} volume/{volume}@{nodes[0]}:/"
+    origin = "" if source.path else ", where FOLDER has the volume's files"
+    return (
+        f"first fill it with `{command}`{origin}{_other_devices_hint(nodes)}. The files keep their"
+        " owners and modes, so the container's user needs access to them"
+    )
 
 
 def _replaces_sent_folder(inputs: ImpactInput, volume: str, source: LocalFolder) -> bool:
@@ -173,24 +194,6 @@ def _list_files(seed: Folder) -> str:
     ]
     hidden = len(names) - MAX_LISTED_FILES
     return ", ".join(names[:MAX_LISTED_FILES]) + (f" and {hidden} more" if hidden > 0 else "")
-
-
-def _format_unsent_warning(
-    inputs: ImpactInput, volume: str, source: LocalFolder, nodes: list[str]
-) -> str:
-    """Return the warning for a volume that starts empty, with the command that fills it."""
-    problem = (
-        f"{source.path} is not sent, so volume {volume} on {join_truncated(nodes)} starts empty"
-    )
-    problem += f": {source.problem}" if source.problem else ""  # else an earlier warning says why
-    copy = _format_copy(inputs.after, volume, source, nodes)
-    advice = f"{problem}. To fill it after the deploy, run {copy}"
-    if source.is_read_only:
-        return advice
-    return (
-        f"{advice}. For a database, add --archive and copy before the deploy instead; the files "
-        "then keep their local owners, so the container's user needs access to them"
-    )
 
 
 def _format_update_advice(

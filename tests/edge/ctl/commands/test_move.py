@@ -292,7 +292,7 @@ def test_a_replicated_workload_is_not_reattached(site):
     with open_fleet(None) as fleet:
         fleet.snapshot.documents("deployment/")
         with pytest.raises(CommandExit, match="replicated"):
-            reattach.prepare_volume_reattach(fleet, left)
+            reattach.prepare_volume_reattach(fleet, left, leaves_data=True)
 
 
 def test_a_copy_can_be_removed_but_not_read(site):
@@ -334,7 +334,7 @@ def test_reattach_succeeds_only_on_the_device_with_the_volume(site, monkeypatch,
     site.listed["n2"] = [LISTED]
     site.report("n2", volumes=(VolumeStatus(**LISTED, slot=DB),))
     site.steps += [lambda: site.report("n1"), lambda: site.report(node, DB, term=term)]
-    assert site.run("volumes reattach shop/data@n2") == code
+    assert site.run("volumes reattach shop/data@n2 --leave-data") == code
 
 
 def test_listings_warn_while_the_hub_lacks_the_broker(site):

@@ -121,7 +121,7 @@ def test_reattach_after_a_rollback(site):
     site.listed["n2"] = [LISTED]
     site.report("n2", volumes=(VolumeStatus(**LISTED, slot=DB),))
     rename(site, "abort")
-    site.run("volumes reattach shop/data@n2 --yes")
+    site.run("volumes reattach shop/data@n2 --yes --leave-data")
     assert site.hub.writer.state.placement.places == {DB: "n2"}
 
 

@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from edge.ctl.deploy.previews import impact
+from edge.ctl.deploy.previews.separations import other_mounts
 from edge.model import MIB, Health, Port, Resources, Run, Serve, Volume
 from edge.names import NodeName, Slot
 from edge.placement import Held
@@ -319,13 +320,14 @@ def test_names_devices_that_would_hide_the_folder_of_a_secret():
 
 
 @pytest.mark.parametrize("upgraded", [0, 2, 3])
-def test_image_volume_stops_first_and_older_devices_are_a_warning(upgraded):
+def test_image_volume_stops_first_and_older_devices_are_refused(upgraded):
     new = [msgspec.structs.replace(e, features=(IMAGE_VOLUMES_FEATURE,)) for e in THREE[:upgraded]]
     paths = {"image_volumes": {"web": ("/data",)}, "old_image_volumes": {"web": ("/data",)}}
     inputs = impact_input(OLD, next_version(web()), *new, *THREE[upgraded:], **paths)
     plan = plan_in_place(inputs, 3)
     assert [each.order for each in plan.changes].count("stop-first") == upgraded
-    assert len(plan.warnings) == (upgraded < 3)
+    overlaps = other_mounts.find_overlapping_updates(inputs, plan.changes, is_manifest=False)
+    assert len([*overlaps]) == (upgraded < 3)
 
 
 def test_no_more_replicas_are_down_at_once_than_the_largest_wave_has():

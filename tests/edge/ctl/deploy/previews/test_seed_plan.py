@@ -63,7 +63,6 @@ def test_the_files_of_a_seed_are_listed():
         (SEED, stored(""), None, True),
         (SEED, None, revision(SEED), False),
         (SEED, None, revision(OLD_SEED), True),
-        (None, (), None, True),
         (None, stored(""), None, True),
         (None, None, revision(None), True),
     ],
@@ -109,9 +108,14 @@ def test_only_a_read_only_folder_gets_a_command_that_overwrites_its_volume(is_re
     assert ("conf/. volume/shop/conf@n1:/" in warning) == is_read_only
 
 
-def test_a_new_volume_is_filled_by_a_plain_copy_without_git():
-    (warning,) = preview(None, ()).warnings
-    assert "edgectl cp --exclude .git conf/. volume/shop/conf@n1:/" in warning
+@pytest.mark.parametrize(
+    ("volumes", "before", "is_refused"),
+    [((), None, True), (stored(""), None, False), ((), revision(None), False)],
+)
+def test_a_new_volume_must_be_filled_first_and_without_git(volumes, before, is_refused):
+    unfilled = seed_plan.find_unfilled_volumes(*deploy_inputs(None, volumes, before))
+    command = "edgectl cp --exclude .git --archive conf volume/shop/conf@n1:/"
+    assert [command in each.remedy for each in unfilled] == [True] * is_refused
 
 
 def test_a_new_value_of_a_sealed_file_is_a_difference():

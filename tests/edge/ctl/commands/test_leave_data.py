@@ -1,0 +1,270 @@
+"""No command separates a replica from its data, unless it has ``--leave-data``."""
+
+import json
+import re
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from edge.ctl.fleet import prefetch
+from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.waiting import watch
+from edge.model import VolumeStatus
+from tests.support import deploying_site
+from tests.support.scripted_site import DB
+
+pytestmark = pytest.mark.slow
+bare_site = deploying_site.site
+IMAGE = 'image = "registry.example/db:1"\n'
+DATA = 'volumes = ["data:/data"]\n'
+ANONYMOUS = "db-1-data-5f68d8c6-1"
+ON_N2 = 'require = { at = "two" }\n'
+
+
+@pytest.fixture
+def site(bare_site, monkeypatch):
+    """Return a site whose commands return as soon as they have signed."""
+    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: SimpleNamespace(replicas=()))
+    monkeypatch.setattr(watch, "wait_for_deletion", lambda *_: None)
+    monkeypatch.setattr(prefetch, "prefetch_deploy_requests", lambda _: None)  # once per process
+    assert bare_site.run("node approve n2") == 0
+    bare_site.report("n2")
+    assert bare_site.run("node label n1 at=one disk=ssd") == 0
+    assert bare_site.run("node label n2 at=two") == 0
+    Path("fleet").mkdir()
+    return bare_site
+
+
+@pytest.fixture
+def has_image_volume(monkeypatch):
+    monkeypatch.setattr(deploying_site.AnyImage, "declared_volume_paths", lambda *_: ("/data",))
+
+
+def write(settings, name="db", top=""):
+    text = f'name = "shop"\n{top}[workload.{name}]\n{IMAGE}{settings}'
+    Path("fleet/shop.toml").write_text(text)
+
+
+def deploy(site, settings, name="db", *, top="", options=""):
+    write(settings, name, top)
+    return site.run(f"deploy fleet/shop.toml --yes {options}")
+
+
+def stored(volume="data", slot=DB, **more):
+    return VolumeStatus(deployment="shop", volume=volume, slot=slot, **more)
+
+
+def start_database(site, settings=DATA, volume=None):
+    assert deploy(site, settings) == 0
+    assert devices(site) == {DB: "n1"}
+    site.report("n1", DB, volumes=(volume or stored(),))
+
+
+def start_anonymous(site):
+    start_database(site, "", stored(ANONYMOUS, from_image=True))
+
+
+def devices(site):
+    with open_fleet() as fleet:
+        return {row.slot: row.node for row in fleet.snapshot.replicas() if row.wanted and row.node}
+
+
+def assert_refused(site, code, revision=1):
+    assert (code, site.revision.version) == (1, revision)
+    assert "--leave-data" in site.err
+
+
+EDITS = {
+    "require": (DATA + ON_N2, "db"),
+    "require-and-rename": (DATA + ON_N2, "pg"),
+    "every": (f'{DATA}every = "at=two"\n', "db"),
+    "volume": ('volumes = ["other:/data"]\n', "db"),
+    "volume-and-rename": ('volumes = ["other:/data"]\n', "pg"),
+    "no-volume": ("", "db"),
+    "host-folder": ('volumes = ["/srv/db:/data"]\n', "db"),
+}
+
+
+@pytest.mark.parametrize("edit", EDITS)
+@pytest.mark.parametrize("before", ["", "stop shop"])
+def test_an_edit_that_leaves_the_data_needs_the_option(site, edit, before):
+    start_database(site)
+    if before:
+        assert site.run(before) == 0
+        site.report("n1", volumes=(stored(),))
+    revision = site.revision.version
+    assert_refused(site, deploy(site, *EDITS[edit]), revision)
+    assert site.run("plan fleet/shop.toml -o json") == 0
+    assert any("--leave-data" in each for each in json.loads(site.out)["warnings"])
+    assert deploy(site, *EDITS[edit], options="--leave-data") == 0
+    assert site.revision.version == revision + 1
+
+
+@pytest.mark.parametrize("edit", ["require", "volume"])
+def test_a_deleted_deployment_keeps_its_claim(site, edit):
+    start_database(site)
+    assert site.run("delete shop --yes") == 0
+    site.report("n1", volumes=(stored(),))
+    assert deploy(site, *EDITS[edit]) == 1
+    assert "shop" not in site.ledger.deployments
+    assert deploy(site, DATA, "pg") == 0
+    assert devices(site) == {"shop/pg.1": "n1"}
+
+
+@pytest.mark.parametrize(
+    ("settings", "name"),
+    [
+        (DATA, "pg"),
+        (f'{DATA}every = "*"\n', "db"),
+        (f'{DATA}every = "site"\n', "db"),
+        (f"{DATA}replicas = 2\n", "db"),
+        (f'{DATA}require = {{ at = "one" }}\n', "db"),
+        ('volumes = ["data:/elsewhere", "logs:/logs"]\n', "db"),
+        (f'volumes = ["data:/data:cache"]\n{ON_N2}', "db"),
+    ],
+)
+def test_an_edit_that_keeps_the_data_is_signed(site, settings, name):
+    start_database(site)
+    assert deploy(site, settings, name) == 0
+
+
+@pytest.mark.parametrize("settings", ["", 'volumes = ["other:/data"]\n'])
+def test_a_cache_may_be_left(site, settings):
+    start_database(site, 'volumes = ["data:/data:cache"]\n')
+    assert deploy(site, settings + ON_N2) == 0
+    assert devices(site) == {DB: "n2"}
+
+
+def test_a_volume_that_was_filled_by_hand_may_replace_another(site):
+    start_database(site)
+    site.report("n1", DB, volumes=(stored(), stored("other", slot="")))
+    assert deploy(site, *EDITS["volume"]) == 0
+
+
+def test_the_option_moves_the_replica_and_the_file_then_counts_as_unchanged(site):
+    start_database(site)
+    write(DATA + ON_N2)
+    assert_refused(site, site.run("apply fleet --yes"))
+    assert f"edgectl move {DB} --to n2" in site.err
+    assert site.run("apply fleet --leave-data") == 0
+    assert devices(site) == {DB: "n2"}
+    site.report("n1", volumes=(stored(),))
+    site.report("n2", DB, term=2)
+    assert (site.run("apply fleet"), site.revision.version) == (0, 2)
+    assert deploy(site, f'{DATA}{ON_N2}env = {{ A = "1" }}\n') == 0
+
+
+def test_together_does_not_take_a_member_from_its_data(site):
+    both = f'{DATA}[workload.files]\n{IMAGE}volumes = ["files:/files"]\n'
+    assert deploy(site, both) == 0
+    for slot, node in devices(site).items():
+        site.report(node, slot, volumes=(stored("data" if slot == DB else "files", slot),))
+    assert_refused(site, deploy(site, both, top="together = true\n"))
+    assert "edgectl move" in site.err
+    assert deploy(site, both, top="together = true\n", options="--leave-data") == 0
+    assert len(set(devices(site).values())) == 1
+
+
+def test_an_undo_does_not_return_to_the_device_without_the_data(site):
+    start_database(site, f'{DATA}require = {{ at = "one" }}\n')
+    assert deploy(site, DATA + ON_N2, options="--leave-data") == 0
+    site.report("n1", volumes=(stored(),))
+    site.report("n2", DB, term=2)
+    assert_refused(site, site.run("rollout undo shop --yes"), 2)
+    assert site.run("rollout undo shop --leave-data") == 0
+    assert devices(site) == {DB: "n1"}
+
+
+def test_an_undo_does_not_unmount_a_volume(site):
+    assert deploy(site, "") == 0
+    start_database(site)
+    assert_refused(site, site.run("rollout undo shop --yes"), 2)
+
+
+@pytest.mark.parametrize("command", ["start shop", "scale shop 1"])
+def test_a_start_does_not_follow_labels_that_changed_meanwhile(site, command):
+    start_database(site, f'{DATA}require = {{ disk = "ssd" }}\n')
+    for line in ("stop shop", "node label n2 disk=ssd", "node label n1 disk-"):
+        assert site.run(line) == 0
+        site.report("n1", volumes=(stored(),))
+    assert_refused(site, site.run(f"{command} --yes"), 2)
+    assert site.run(f"{command} --leave-data") == 0
+    assert devices(site) == {DB: "n2"}
+
+
+def test_a_start_waits_for_a_cordoned_device(site):
+    start_database(site)
+    for line in ("node cordon n1", "stop shop", "start shop"):
+        site.run(line)
+        site.report("n1", volumes=(stored(),))
+    assert "n2" not in devices(site).values()
+
+
+@pytest.mark.parametrize("command", ["node label n1 disk=hdd", "apply fleet"])
+def test_a_label_does_not_evict_a_replica(site, command):
+    start_database(site, f'{DATA}require = {{ disk = "ssd" }}\n')
+    assert site.run("node label n2 disk=ssd") == 0
+    Path("fleet/fleet.toml").write_text('[node.n1]\nlabels = { disk = "hdd" }\n')
+    assert_refused(site, site.run(f"{command} --yes"))
+    assert f"edgectl move {DB} --to n2" in site.err
+    assert site.settings().labels["disk"] == "ssd"
+    assert site.run(f"{command} --leave-data") == 0
+    assert devices(site) == {DB: "n2"}
+
+
+def test_a_label_and_its_constraint_may_change_together(site):
+    start_database(site, f'{DATA}require = {{ disk = "ssd" }}\n')
+    Path("fleet/fleet.toml").write_text('[node.n1]\nlabels = { disk = "hdd" }\n')
+    write(f'{DATA}require = {{ disk = "hdd" }}\n')
+    assert site.run("apply fleet") == 0
+
+
+def test_reattach_does_not_leave_newer_data(site):
+    start_database(site)
+    assert deploy(site, DATA + ON_N2, options="--leave-data") == 0
+    site.report("n1", volumes=(stored(),))
+    site.report("n2", DB, term=2)
+    assert deploy(site, DATA) == 0
+    site.report("n2", DB, term=2)
+    site.listed = {"n1": [{"deployment": "shop", "volume": "data"}]}
+    assert_refused(site, site.run("volumes reattach shop/data@n1 --yes"), 3)
+    assert site.run("volumes reattach shop/data@n1 --leave-data") == 0
+    assert devices(site) == {DB: "n1"}
+
+
+@pytest.mark.usefixtures("has_image_volume")
+@pytest.mark.parametrize(("settings", "name"), [("", "pg"), (DATA, "db"), ('every = "*"\n', "db")])
+def test_an_anonymous_volume_is_kept_by_the_printed_line(site, settings, name):
+    start_anonymous(site)
+    assert_refused(site, deploy(site, settings, name))
+    line = re.search(r"volumes = \[.*?\]", site.err)[0]
+    assert line == f'volumes = ["{ANONYMOUS}:/data"]'
+    assert deploy(site, settings.replace(DATA, "") + line, name) == 0
+    assert "n1" in devices(site).values()
+
+
+@pytest.mark.usefixtures("has_image_volume")
+@pytest.mark.parametrize(
+    "settings", ['env = { A = "1" }\n', 'tmpfs = ["/data"]\n', 'volumes = ["c:/data:cache"]\n']
+)
+def test_an_anonymous_volume_may_be_kept_or_declared_disposable(site, settings):
+    start_anonymous(site)
+    assert deploy(site, settings) == 0
+
+
+@pytest.mark.usefixtures("has_image_volume")
+@pytest.mark.parametrize(
+    "settings", ['order = "start-first"\n', "[rollout]\nmax_unavailable = 0\n"]
+)
+def test_updates_do_not_overlap_on_an_anonymous_volume(site, settings):
+    start_anonymous(site)
+    health = 'health = { tcp = ":80" }\nenv = { A = "1" }\n'
+    assert_refused(site, deploy(site, health + settings))
+    assert deploy(site, f'{health}tmpfs = ["/data"]\n{settings}') == 0
+
+
+@pytest.mark.usefixtures("has_image_volume")
+def test_a_mistyped_path_does_not_hide_the_volume(site):
+    start_database(site)
+    assert_refused(site, deploy(site, 'volumes = ["data:/dta"]\n'))
