@@ -290,10 +290,12 @@ def test_folders_are_there_at_the_first_start_and_later_edits_are_reported(lab):
 """
     )
     words = ("seeded/compose.yaml", "--on", "n1")
-    output = deploy(lab, *words)
-    assert exec_in(lab, "seeded", "cat /conf/starts") == str(len("one" + key))
-    for command in suggested_commands(output, "big"):
+    for name in ("big", "big/b"):
+        shutil.chown(project / name, 1234)  # the copy keeps the owners
+    for command in suggested_commands(deploy(lab, *words, code=1), "big"):
         lab.edgectl(*command)
+    deploy(lab, *words)
+    assert exec_in(lab, "seeded", "cat /conf/starts") == str(len("one" + key))
     assert exec_in(lab, "seeded", "echo >>/big/b && touch /big/c && ls -A /big").split() == [
         "b",
         "c",

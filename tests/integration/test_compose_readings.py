@@ -69,7 +69,7 @@ def test_a_read_only_folder_that_cannot_be_sent_fails_the_deploy(fleet):
     file = fleet.write("unsent", text)
     (file.parent / "conf/large").write_text("password=hunter2\n" + " " * 300_000)
     assert 'public: ["./conf/large"]' in fleet.deploy(file, code=1)
-    assert "starts empty" in fleet.deploy(fleet.write("unsent", text.replace(":ro", "")))
+    assert "--archive" in fleet.deploy(fleet.write("unsent", text.replace(":ro", "")), code=1)
 
 
 @pytest.mark.parametrize("padding", [0, 300_000])

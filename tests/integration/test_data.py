@@ -50,9 +50,9 @@ class Database:
         """Return the state of its volume on each device."""
         return {each["node"]: each["state"] for each in self.volumes()}
 
-    def deploy(self, more: str = "") -> str:
+    def deploy(self, more: str = "", *options: str) -> str:
         """Deploy it and wait until it is healthy; return what edgectl printed."""
-        words = ("deploy", "--yes", "--timeout", "180s", self.manifest(more))
+        words = ("deploy", "--yes", "--timeout", "180s", *options, self.manifest(more))
         return self.lab.edgectl(*words).stderr
 
     def set_password(self, password: str) -> None:
@@ -175,7 +175,7 @@ def test_the_volume_is_listed_copied_and_not_removable(lab: Lab, shared: Databas
     lab.edgectl("volumes", "remove", name, "--yes", code=1)
 
 
-def test_plan_warns_where_a_copy_would_start_empty(lab: Lab, shared: Database) -> None:
+def test_plan_shows_a_refusal_where_a_copy_would_start_empty(lab: Lab, shared: Database) -> None:
     """The image's configuration comes from the cache by now."""
 
     def warnings(more: str) -> list[str]:
@@ -221,7 +221,7 @@ def return_to_data(lab: Lab, database: Database, node: str) -> None:
     assert "data-left-behind" in lab.edgectl("events", "-o", "json").stdout
     findings = json.loads(lab.edgectl("doctor", "-o", "json", code=1).stdout)
     (advice,) = [each["advice"] for each in findings if each["subject"] == "volumes"]
-    lab.edgectl(*advice.split()[1:])
+    lab.edgectl(*advice.split()[1:], "--leave-data")
     assert (database.replica["node"], database.rows()) == (node, ROWS)
     wait(lambda: "left-behind" in database.states().values(), "the other copy's stop")
     (empty,) = [each for each in database.volumes() if each["node"] != node]
@@ -240,12 +240,12 @@ def test_a_rename_leaves_an_image_volume_behind_and_keeps_a_named_one(
     """The warning names the volume; mounted by name, it follows further renames."""
     (old,) = shared.volumes()
     shared.workload = "renamed"
-    assert old["volume"] in shared.deploy()
+    assert old["volume"] in shared.deploy("", "--leave-data")
     (left,) = [each for each in shared.volumes() if each["volume"] == old["volume"]]
     assert left["state"] == "left-behind"
     named = f'volumes = ["{old["volume"]}:{postgres_image.DATA}"]'
     shared.workload = "rescued"
-    shared.deploy(named)
+    shared.deploy(named, "--leave-data")  # that of `renamed`
     assert shared.rows() == ROWS
     shared.workload = "renamed-again"
     with crowded(lab, old["node"]):

@@ -163,7 +163,7 @@ image = "REGISTRY/{postgres_image.NAME}"
 entrypoint = ["sh", "-c", "trap exit INT; while sleep {seconds}; do :; done"]
 {ROLLOUT}order = "start-first"
 """
-        lab.edgectl("deploy", "--yes", lab.manifest("unnamed", text))
+        lab.edgectl("deploy", "--yes", "--leave-data", lab.manifest("unnamed", text))
 
     def shell(script: str) -> str:
         return lab.edgectl("exec", "unnamed/web", "--", "sh", "-c", script).stdout.strip()

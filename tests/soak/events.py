@@ -148,7 +148,7 @@ def drain_leaving_data(session: Session, _: str) -> None:
     session.seen.audits.append(Audit(MESSAGES, missing, is_displaced=True, alerts=session.alerts()))
     session.check()
     session.edgectl("node", "uncordon", home)
-    session.change("volumes", "reattach", f"broker/data@{home}", "--yes")
+    session.change("volumes", "reattach", f"broker/data@{home}", "--yes", "--leave-data")
     remove = ("volumes", "remove", f"broker/data@{interim}", "--yes")
     session.wait(lambda: not session.fleet.edgectl(*remove).returncode, "the volume to be unused")
     written = checks.acknowledged(session.seen, MESSAGES)
