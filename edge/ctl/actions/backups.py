@@ -62,27 +62,15 @@ def select_replicas(fleet: Fleet, selector: str) -> list[BackedUpReplica]:
     return list(backup_calls.find_replicas([deployment], rows))
 
 
-def choose_final_backups(
-    fleet: Fleet, nodes: Collection[str], *, is_requested: bool, can_ask: bool
-) -> list[BackedUpReplica]:
-    """Return the replicas to back up before the devices ``nodes`` are revoked.
+def find_final_backups(fleet: Fleet, nodes: Collection[str]) -> list[BackedUpReplica]:
+    """Return the replicas with a ``backup`` table on the devices ``nodes``, before a revocation.
 
-    These are the devices' replicas that have a ``backup`` table. If the user has not asked for a
-    backup (``is_requested``), they are returned only if ``can_ask`` is set and the user then
-    agrees.
+    Raises if the volume of a stopped workload would be left out.
     """
-    if not (is_requested or can_ask):
-        return []
+    _require_no_stopped_data(fleet, nodes)
     deployments = fleet.snapshot.deployments().values()
     candidates = backup_calls.find_replicas(deployments, fleet.snapshot.replicas())
-    replicas = [each for each in candidates if each.row.node in nodes]
-    question = f"Back up {join_truncated(each.title for each in replicas)} first?"
-    if not (is_requested or (replicas and fleet.ui.confirm(question))):
-        return []
-    _require_no_stopped_data(fleet, nodes)
-    if not replicas:
-        fleet.ui.print_message("warning: no workload with a `backup` table runs there")
-    return replicas
+    return [each for each in candidates if each.row.node in nodes]
 
 
 def _require_no_stopped_data(fleet: Fleet, nodes: Collection[str]) -> None:
@@ -99,7 +87,7 @@ def _require_no_stopped_data(fleet: Fleet, nodes: Collection[str]) -> None:
     ]
     if stopped:
         problem = f"cannot back up {join_truncated(stopped)}: its workload is stopped"
-        advice = "start it, or save it with `edgectl volumes backup NAME FILE` and omit the backup"
+        advice = "start it, or save it with `edgectl volumes backup NAME FILE` and pass --no-backup"
         raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}. Nothing was changed")
 
 

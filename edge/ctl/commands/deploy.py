@@ -195,8 +195,9 @@ def _prepare(
 def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
     """Delete deployment NAME, and watch until all its replicas are gone.
 
-    On a terminal, it shows the effects and asks for confirmation first. While a device still
-    reports a deleted deployment, this signs the deletion again.
+    On a terminal, it shows the effects and asks for confirmation first. A script needs --yes if a
+    function may have queued messages. While a device still reports a deleted deployment, this signs
+    the deletion again.
     """
     from edge.ctl.deploy.previews import network_policy
     from edge.ctl.fleet import countersigning
@@ -219,7 +220,13 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
             raise not_found(f"there is no deployment {name!r}; see `edgectl get deployments`")
         for line in effects:
             terminal.print_message(f"  {line}")
-        terminal.confirm_or_abort(f"Delete {name}?", is_yes=yes)
+        rows = fleet.snapshot.replicas(name)
+        if before and (busy := drain_status.find_busy_functions(before, rows, fleet.now())):
+            problem = f"cannot delete {name}: {', '.join(busy)} may have queued messages"
+            refusal = f"{problem}; wait until `edgectl runs {name}` shows no new runs, or add --yes"
+            terminal.require_confirmation(f"Delete {name}?", refusal, is_yes=yes)
+        else:
+            terminal.confirm_or_abort(f"Delete {name}?", is_yes=yes)
         tombstone = fleet.build_deployment_tombstone(name)
         fleet.submit(tombstone)
         watch.wait_for_deletion(fleet.hub, name, tombstone.version, timeout)

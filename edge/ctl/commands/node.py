@@ -257,22 +257,23 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
     help="First delete Tutti's containers, volumes, images and secrets from the online devices.",
 )
 @click.option(
-    "--backup",
-    is_flag=True,
-    help="First back up the workloads that have a `backup` table; change nothing if that fails.",
+    "--backup/--no-backup",
+    default=None,
+    help="First back up the workloads that have a `backup` table, and change nothing if that "
+    "fails. This is the default with --wipe.",
 )
 @yes_option
 @global_options
 def revoke(
-    opts: GlobalOptions, names: tuple[str, ...], *, wipe: bool, backup: bool, yes: bool
+    opts: GlobalOptions, names: tuple[str, ...], *, wipe: bool, backup: bool | None, yes: bool
 ) -> None:
     """Permanently revoke devices that were lost, stolen or sold.
 
     A revoked device keeps its data, which Tutti can no longer reach. It can still read the secrets
     that it received, so rotate those secrets.
 
-    With --wipe, the devices are revoked only when all of them have confirmed the wipe. On a
-    terminal, it offers a final backup unless you pass --yes.
+    With --wipe, the devices are revoked only when all of them have confirmed the wipe. A final
+    backup comes first, unless you pass --no-backup.
     """
     from edge.ctl.actions import backups, wipes
 
@@ -281,16 +282,14 @@ def revoke(
         if wipe:
             wipes.check_can_wipe(fleet, devices)
         has_data = print_data_loss(fleet, devices.values())
-        can_ask = wipe and not yes and terminal.is_interactive()
-        replicas = backups.choose_final_backups(
-            fleet, devices, is_requested=backup, can_ask=can_ask
-        )
-        if has_data and wipe and not replicas:
+        is_backed_up = wipe if backup is None else backup
+        replicas = backups.find_final_backups(fleet, devices) if is_backed_up else []
+        if is_backed_up and not replicas and (has_data or backup):
             terminal.print_message(
-                "warning: a wipe makes no final backup; to keep the latest writes, add --backup,"
-                " or run `edgectl volumes backup NAME FILE` for a volume without a `backup` table"
+                "warning: no workload with a `backup` table runs there, so there is no final"
+                " backup; to save a volume, run `edgectl volumes backup NAME FILE`"
             )
-        elif has_data and not wipe:
+        if has_data and not wipe:
             terminal.print_message(
                 "warning: this data and the images stay on the disk, and edgectl cannot delete"
                 " them after the revocation; --wipe deletes them first"
@@ -306,7 +305,8 @@ def revoke(
             action = "delete all data from, and revoke," if wipe else "revoke"
             click.confirm(f"Permanently {action} {listed}?", abort=True, err=True)
         if replicas:
-            backups.require_success(backups.back_up(fleet, replicas), "; nothing was changed")
+            advice = "; nothing was changed; to go on without a backup, pass --no-backup"
+            backups.require_success(backups.back_up(fleet, replicas), advice)
         if wipe:
             wipes.wipe_devices(fleet, devices)
             fleet.snapshot.refresh()

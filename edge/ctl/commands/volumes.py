@@ -280,6 +280,7 @@ def reattach(
     deleted. If it has a volume there, this needs --leave-data. This deploys a new revision, and has
     the exit codes of `edgectl deploy`.
     """
+    from edge.ctl.commands.shared import confirmation
     from edge.ctl.deploy import submission
     from edge.ctl.deploy.reattach import prepare_volume_reattach
     from edge.ctl.rollout import current_revision
@@ -307,7 +308,9 @@ def reattach(
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         draft = prepare_volume_reattach(fleet, volume, leaves_data=leaves_data)
         terminal.print_message(f"{volume.slot} moves from {volume.runs_on} to {volume.node}")
-        terminal.print_message(f"warning: {volume.reattach_warning}")
+        confirmation.check_repeated_jobs(draft, is_yes=yes)
+        for warning in filter(None, (volume.reattach_warning, draft.repeated_jobs)):
+            terminal.print_message(f"warning: {warning}")
         terminal.confirm_or_abort("Move the replica?", is_yes=yes)
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment

@@ -190,8 +190,13 @@ def _prepare(
         tracker.target = node
         notes.append(f"{replica.slot} moves to {node}")
         if unit.owner.failover == "none" or not unit.is_replicated:
-            draft = reattach.prepare_reassignment(fleet, replica.slot, node, problem)
-            notes.append("this deploys a new revision, so one-time jobs run again")
+            is_restore = request.source is not None and request.source.kind != "copy"
+            draft = reattach.prepare_reassignment(
+                fleet, replica.slot, node, problem, repeats_jobs=is_restore
+            )
+            if is_restore:
+                notes.append("run-once jobs run again on the restored data")
+            notes += filter(None, [draft.repeated_jobs])
     return PreparedPromotion(
         request=request,
         node=node,

@@ -55,10 +55,13 @@ def prepare_volume_reattach(
     return draft
 
 
-def prepare_reassignment(fleet: Fleet, slot: str, node: str, problem: str) -> PreparedDeploy:
+def prepare_reassignment(
+    fleet: Fleet, slot: str, node: str, problem: str, *, repeats_jobs: bool = False
+) -> PreparedDeploy:
     """Return an unsigned revision that assigns a replica to ``node``, and copies no data.
 
     If the replica would not move, raises `CommandExit` with a message that begins with ``problem``.
+    ``repeats_jobs`` is for a restore, whose data may lack the work of finished run-once jobs.
     """
     progress = _fetch_progress(fleet, slot)
     current = progress.effective
@@ -73,7 +76,7 @@ def prepare_reassignment(fleet: Fleet, slot: str, node: str, problem: str) -> Pr
 
     slots = [row.slot for row in fleet.snapshot.replicas() if row.deployment == current.name]
     arriving = _arriving_rows(fleet, slots if current.together else [slot], node)
-    draft = _prepare_revision(fleet, arriving, current, add_request)
+    draft = _prepare_revision(fleet, arriving, current, add_request, repeats_jobs=repeats_jobs)
     places = {change.slot: change.node for change in draft.plan.changes}
     if places.get(Slot(slot)) != node:
         state = f"{slot} cannot run on {node}: {_refusal(draft, slot, NodeName(node))}"
@@ -149,6 +152,8 @@ def _prepare_revision(
     arriving: tuple[ReplicaRow, ...],
     current: Deployment,
     add_request: Callable[[Workload], Workload],
+    *,
+    repeats_jobs: bool = False,
 ) -> PreparedDeploy:
     request = DeployRequest(
         name=current.name,
@@ -160,6 +165,7 @@ def _prepare_revision(
         # Without a revision to fall back to, it applies at once instead of in waves.
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
         arriving=arriving,
+        repeats_jobs=repeats_jobs,
         is_forced=True,  # a device retries a failed move only for a newer revision
     )
     return pipeline.prepare_deploy(fleet, request)

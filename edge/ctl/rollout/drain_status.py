@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from edge import conditions, control_labels, leaders, placement, substitution
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
-from edge.model import Failover
+from edge.model import Failover, Workload
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Held, NodeView, replica_counts, slot_kinds, volumes
 from edge.services import log_policy, policy
@@ -24,6 +24,8 @@ DRAIN_MESSAGES: Mapping[Failover, str] = {
     "strict": "stops here before it starts elsewhere",
     "none": "stops here and is rescheduled by the hub",
 }
+IDLE_AFTER = 60.0
+"""Seconds after a function's last run; it is also ready for a moment between two messages."""
 NO_VOLUMES: Mapping[str, Sequence[str]] = MappingProxyType({})
 NO_OUTCOMES: Mapping[str, str] = MappingProxyType({})
 PER_DEVICE_DRAIN_MESSAGE = "stops here and is not replaced: its workload runs once per device"
@@ -211,11 +213,36 @@ def describe_deletion(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tup
     runs = f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
     secrets = sorted({each for workload in deployment.workloads for each in workload.all_secrets})
     named = sorted(volumes.all_named_volumes(deployment.workloads))
+    queues = join_truncated(each.name for each in deployment.workloads if _is_function(each))
     return (
         f"deleting {name} (revision {deployment.version}) stops {runs}",
         *([f"its secrets are removed from devices: {join_truncated(secrets)}"] if secrets else ()),
         *([f"its volumes stay on the devices: {join_truncated(named)}"] if named else ()),
+        *([f"any queued messages are deleted: {queues}"] if queues else ()),
     )
+
+
+def find_busy_functions(
+    deployment: Deployment, rows: Sequence[ReplicaRow], now: float
+) -> list[str]:
+    """Return the functions that may have queued messages, which a deletion would lose.
+
+    Devices do not report a queue's length. A queue is empty if its function has been ready and
+    without a run for a while. That is unknown if it is stopped or its device is offline.
+    """
+
+    def is_idle(name: str) -> bool:
+        own = [row for row in rows if row.workload == name]
+        return bool(own) and all(
+            row.state == "ready" and (row.job is None or row.job.ended_at < now - IDLE_AFTER)
+            for row in own
+        )
+
+    return [e.name for e in deployment.workloads if _is_function(e) and not is_idle(e.name)]
+
+
+def _is_function(workload: Workload) -> bool:
+    return workload.run is not None and workload.run.is_function
 
 
 def is_fully_deleted(rows: Iterable[ReplicaRow]) -> bool:

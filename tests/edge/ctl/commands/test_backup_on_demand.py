@@ -78,7 +78,7 @@ def test_a_failed_backup_is_reported_and_prevents_a_wipe(site, error, advice):
     site.answer = FailingCall(error)
     assert site.run("volumes backup shop") == 1
     assert advice in site.err
-    assert site.run("node revoke n1 --wipe --backup --yes") == 1
+    assert site.run("node revoke n1 --wipe --yes") == 1
     assert ("n1", "wipe") not in site.calls
     assert not site.ledger.is_revoked(DEVICES["n1"].id)
 
@@ -87,13 +87,13 @@ def test_a_failed_backup_is_reported_and_prevents_a_wipe(site, error, advice):
     ("options", "is_terminal", "answers", "calls"),
     [
         ("--yes --backup", False, "", ["volume-upload", "wipe"]),
-        ("--yes", True, "", ["wipe"]),
-        ("", False, "y\n", ["wipe"]),
-        ("", True, "y\ny\n", ["volume-upload", "wipe"]),
-        ("", True, "n\ny\n", ["wipe"]),
+        ("--yes", False, "", ["volume-upload", "wipe"]),
+        ("--yes", True, "", ["volume-upload", "wipe"]),
+        ("", True, "y\n", ["volume-upload", "wipe"]),
+        ("--yes --no-backup", False, "", ["wipe"]),
     ],
 )
-def test_a_wipe_offers_a_backup_only_to_a_person(  # noqa: PLR0917
+def test_a_wipe_makes_a_final_backup_by_default(  # noqa: PLR0917
     site, monkeypatch, options, is_terminal, answers, calls
 ):
     monkeypatch.setattr(terminal, "is_interactive", lambda: is_terminal)
