@@ -112,6 +112,8 @@ def _read_manifest(root: TomlTable) -> Manifest:
         _check_brokers(draft.template, drafts, place.at("workload", draft.name))
     is_together = root.read("together", scalars.parse_bool, default=False)
     leaders.check_leaders([each.template for each in drafts], root, is_together=is_together)
+    if is_together:
+        drafts = _share_failover(drafts)
     if any(draft.template.needs for draft in drafts):
         drafts = _resolve_needs(drafts, root, is_together=is_together)
     drafts = caches.mark_caches(drafts, root)  # after `needs`, by which a job inherits `prefer`
@@ -243,6 +245,25 @@ def _shared_network_problem(workload: Workload, drafts: list[Draft], *, is_toget
     if owner.replicas > 1 or not is_together:
         return f"{problem} from another device: write together = true, and one replica of each"
     return ""
+
+
+def _share_failover(group: list[Draft]) -> list[Draft]:
+    """Give the members of a `together` group that omit ``failover`` the mode that another has."""
+    active = [each for each in group if slot_kinds.is_active(each.template)]
+    written = next((each.template for each in active if not each.has_default_failover), None)
+    if written is None:
+        return group
+    settings = {"failover": written.failover, "lease": written.lease}
+    shared = {
+        each.name: replace(
+            each,
+            template=msgspec.structs.replace(each.template, **settings),
+            has_default_failover=False,
+        )
+        for each in active
+        if each.has_default_failover and not slot_kinds.is_per_device(each.template)
+    }
+    return [shared.get(each.name, each) for each in group]
 
 
 def _check_colocation(drafts: list[Draft], top: Place) -> None:

@@ -8,7 +8,7 @@ capability NET_ADMIN".
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
-from edge import control_labels, folders
+from edge import folders
 from edge.model import Resources, Workload
 from edge.util.units import format_exact_duration
 
@@ -94,10 +94,9 @@ def notes(workload: Workload, *, is_replicated: bool = False) -> tuple[str, ...]
     ``is_replicated`` says that another workload's `replicate` key covers this one's volumes.
     """
     texts = []
-    sources = {volume.source for volume in workload.volumes}
-    volumes = sorted(each for each in sources if not control_labels.is_cache(workload, each))
-    if workload.failover != "none" and volumes and not (is_replicated or workload.replication):
-        texts.append(f"on failover, what is in {', '.join(volumes)} stays on the old device")
+    folders = sorted({each.source for each in workload.volumes if each.source.startswith("/")})
+    if workload.failover != "none" and folders and not (is_replicated or workload.replication):
+        texts.append(f"on failover, what is in {', '.join(folders)} stays on the old device")
     if not workload.every and not workload.replicas:
         texts.append("has replicas = 0 and runs nowhere")
     if workload.scale:

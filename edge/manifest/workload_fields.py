@@ -68,7 +68,8 @@ WORKLOAD_FIELDS = {
     ),
     "failover": Field(
         choice(readers.FAILOVER_CHOICES),
-        'Whether a replica moves if its device fails. "strict" runs it only under a lease.',
+        'Whether a replica moves if its device fails. "strict" runs it only under a lease. Default:'
+        ' "strict" with `replicate`, "none" with other data, and otherwise "available".',
         read=readers.read_failover,
         bundle="value",
     ),

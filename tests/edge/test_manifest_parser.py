@@ -136,7 +136,7 @@ def test_together_colocates_workloads() -> None:
     [
         ("", 'replicas = 2\nports = ["80:80"]', "ports", "2 times on one device"),
         ('every = "site"', "", "every", '"", where db has "site"'),
-        ('failover = "none"', "", "failover", '"available", where db has "none"'),
+        ('failover = "none"', 'failover = "strict"', "failover", 'where db has "none"'),
         ('rejoin = "keep_taker"', "", "rejoin", "keep_longest"),
         ('sites = ["a"]', 'sites = ["b"]', "sites", "other sites than db"),
         ('require = ["d=1"]', 'require = ["d=2"]', "require", "where db asks for 1"),
@@ -149,6 +149,11 @@ def test_rejects_workloads_that_cannot_be_colocated(
     error = refusal(TWO.format(one, other))
     assert error.path == f"workload.web.{key}"
     assert fragment in error.problem
+
+
+def test_a_member_without_a_mode_takes_that_of_its_group() -> None:
+    parsed = manifest.parse(TWO.format("", 'failover = "strict"\nlease = "20s"'))
+    assert {(e.template.failover, e.template.lease) for e in parsed.workloads} == {("strict", 20)}
 
 
 def test_members_of_a_strict_group_need_the_same_lease() -> None:

@@ -68,9 +68,9 @@ def test_failover_none_has_no_note() -> None:
 
 
 def test_notes_data_that_stays_behind_on_failover() -> None:
-    volumes = (Volume(source="data", target="/x"),)
+    volumes = (Volume(source="/srv/data", target="/x"),)
     moving = builders.workload(failover="available", volumes=volumes)
-    assert "what is in data stays" in manifest.notes(moving)[-1]
+    assert "what is in /srv/data stays" in manifest.notes(moving)[-1]
 
 
 @pytest.mark.parametrize(

@@ -257,7 +257,7 @@ def test_an_edit_of_its_configuration_reaches_postgresql(shop: Application):
 
 @pytest.fixture(scope="module")
 def replicated_shop(shop: Application) -> Application:
-    shop.edit("shop.toml", 'failover = "none"', "replicate = true")
+    shop.edit("shop.toml", "[workload.db]\n", "[workload.db]\nreplicate = true\n")
     shop.deploy()
     return shop
 

@@ -14,6 +14,8 @@ from msgspec import structs
 
 from edge import manifest
 from edge.ctl.commands.shared import input_files
+from edge.ctl.deploy.fitting import failover_modes
+from edge.ctl.deploy.loading.request import build_request
 from edge.ctl.failover.voters import MAX_INITIAL_VOTERS
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import playback, terminal
@@ -21,6 +23,7 @@ from edge.ctl.output.playback import SIMULATION_WARMUP_SECONDS, SimulationResult
 from edge.errors import ConfigError
 from edge.manifest import Manifest
 from edge.model import Workload
+from edge.names import matches_site
 from edge.sim import fleet
 from edge.sim.network import GOOD_LAN, LinkQuality
 from edge.sim.scenario import fault_options, faults
@@ -110,7 +113,7 @@ def build_scenario(parsed: Manifest, settings: SimulateOptions) -> Scenario:
     return Scenario(
         seed=settings.seed,
         sites=sites,
-        deployments={parsed.name: _workloads(parsed)},
+        deployments={parsed.name: _workloads(parsed, sites)},
         together=frozenset([parsed.name] if parsed.together else []),
         duration=SIMULATION_WARMUP_SECONDS + settings.lasts,
         link_quality=_network_conditions(settings),
@@ -129,14 +132,19 @@ def _run_with_progress(plan: Scenario) -> SimulationResult:
         return playback.run_simulation(plan, lambda seconds: bar.update(round(seconds)))
 
 
-def _workloads(parsed: Manifest) -> tuple[Workload, ...]:
+def _workloads(parsed: Manifest, sites: Mapping[str, int]) -> tuple[Workload, ...]:
     """Return the workloads with fake image digests, without contacting a registry.
 
     Active hours are dropped, because the simulated time of day is arbitrary.
     """
     names = manifest.images(parsed)
     resolved = manifest.resolve(parsed, {each: fleet.fake_image(each) for each in names})
-    return tuple(structs.replace(each, hours=None) for each in resolved)
+    request = failover_modes.with_default_modes(build_request(parsed, resolved, {}), ())
+    leased = failover_modes.default_strict(request)
+    sizes = {k: v for k, v in sites.items() if any(matches_site(e.sites, k) for e in leased)}
+    if problem := failover_modes.find_problem(request, {}, sizes):
+        raise ConfigError(f"cannot simulate {parsed.name}: {problem}")
+    return tuple(structs.replace(each, hours=None) for each in request.workloads)
 
 
 def _sites(texts: Sequence[str]) -> dict[str, int]:

@@ -266,6 +266,7 @@ def _convert_services(
     if len(tables) > 1:  # they share folders, and wait for each other
         head["together"] = replication.can_share_device(tables.values())
     head |= {**swarm.head, **project.extension}
+    tables = replication.without_implied_failover(tables, _services_with(project, "failover"))
     # Earlier releases refused `every` under `x-edge`, and ignored the order of separate services.
     if not (head.get("together") or project.every or _services_with(project, "every")):
         for item in tables.values():

@@ -1,7 +1,7 @@
 """Chooses the failover mode of a Compose project, and whether its services share a device.
 
-Compose services do not fail over by default, because their data would stay behind. With
-``replicate`` it does not, so they get the manifest's default.
+Compose services do not fail over by default, because their file assumes one machine. With
+``replicate``, and in a stack file, they get the manifest's default.
 """
 
 from collections.abc import Collection, Mapping
@@ -44,6 +44,18 @@ def with_default_failover(
     mode = min(modes, default="available") if is_one_unit else "available"
     changed = (set(tables) if is_one_unit else replicated) - set(explicit)
     return {name: e | {"failover": mode} if name in changed else e for name, e in tables.items()}
+
+
+def without_implied_failover(
+    tables: Mapping[str, Table], explicit: Collection[str]
+) -> dict[str, Table]:
+    """Omit the mode of the services that may fail over, so that the deploy chooses a safe one."""
+    return {
+        name: {key: value for key, value in table.items() if key != "failover"}
+        if name not in explicit and table["failover"] == "available"
+        else table
+        for name, table in tables.items()
+    }
 
 
 def _has_standbys(replicate: object) -> bool:

@@ -57,8 +57,9 @@ def _mount_folder(
     mount.workload.append("volumes", entry, mount.at)
     if is_system or pod.is_per_device:
         return
-    for workload in pod.workloads:
-        workload.set_value("failover", "none", mount.at)
+    if mount.is_read_only:  # a writable folder has that effect by default
+        for workload in pod.workloads:
+            workload.set_value("failover", "none", mount.at)
     if pod.init_jobs and mount.workload in pod.init_jobs:
         deployment.together_reasons.append(f"{mount.workload.name} prepares a host folder")
     if "require" not in pod.main.table:

@@ -91,8 +91,7 @@ def _require(deployment: DeploymentDraft, pod: PodDraft, key: str, at: ObjectFie
 def finish_placement(deployment: DeploymentDraft) -> None:
     """If the workloads must share a device, adjust their settings for ``together = true``.
 
-    A pod with several replicas is reduced to one for each site, and reported as unresolved. If any
-    workload has a `failover` setting, all of them get ``failover = "none"``.
+    A pod with several replicas is reduced to one for each site, and reported as unresolved.
     """
     if not deployment.together_reasons:
         return
@@ -109,8 +108,5 @@ def finish_placement(deployment: DeploymentDraft) -> None:
             pod.main.table.pop("replicas", None)
             for workload in pod.workloads:
                 workload.table["every"] = "site"
-    if any("failover" in each.table for each in deployment.workloads):
-        for workload in deployment.workloads:
-            workload.set_value("failover", "none", workload.container)
     if len(deployment.pods) > 1:
         deployment.report.note(f"all workloads share one device at each site, because {reason}")

@@ -163,7 +163,7 @@ def _translate_claim(
     if volume and _translate_static_volume(deployment, volume, mounts):
         return
     _add_volumes(deployment, stem, mounts, names)
-    _keep_with_data(deployment, name, mounts)
+    _report_local_claim(deployment, name, mounts)
 
 
 def _find_static_volume(
@@ -247,20 +247,16 @@ def _translate_static_volume(
     return bool(folder or share)
 
 
-def _keep_with_data(deployment: DeploymentDraft, claim: str, mounts: list[VolumeMount]) -> None:
+def _report_local_claim(deployment: DeploymentDraft, claim: str, mounts: list[VolumeMount]) -> None:
     for pod in {mount.pod.name: mount.pod for mount in mounts}.values():
         if pod.replicas > 1 or pod.is_per_device:
             problem = f"the replicas of {pod.name} share the claim {claim}, but a volume is local"
             advice = "run one replica, or mount a share on the devices and add it to `volumes`"
             deployment.report.unresolved(mounts[0].volume, f"{problem} to one device: {advice}")
-        if pod.is_per_device:
-            continue
-        for workload in pod.workloads:
-            workload.set_value("failover", "none", mounts[0].at)
-        if not (pod.is_job or _writes_to_host(pod)):
+        if not (pod.is_per_device or pod.is_job or _writes_to_host(pod)):
             deployment.report.note(f"{pod.name} needs `replicate` to fail over")
-            text = "To fail over with the data, remove `failover` and write `replicate = true`."
-            pod.main.comment("failover", text)
+            text = "To fail over with the data, write `replicate = true`."
+            mounts[0].workload.comment("volumes", text)
 
 
 def _writes_to_host(pod: PodDraft) -> bool:

@@ -185,7 +185,9 @@ def _read_labels(service: _Service) -> dict[str, str]:
 
 def _is_stateless(service: _Service) -> bool:
     """Return whether a server can start on another device without losing anything."""
-    is_bound = any(service.table.get(key) for key in ("volumes", "devices"))
+    mounts = (str(each) for each in service.table.get("volumes", ()))
+    has_data = not all(each.endswith((":cache", ",cache")) for each in mounts)
+    is_bound = has_data or service.table.get("devices")
     is_set = service.overrides("failover", "every")
     return not (is_bound or is_set or "run" in service.table)
 

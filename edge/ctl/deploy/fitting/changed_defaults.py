@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import Struct
 
+from edge.ctl.deploy.fitting import failover_modes
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.documents import Deployment
 
@@ -21,7 +22,11 @@ class ChangedDefault(Struct, frozen=True, kw_only=True):
     """Lists what the new default will change in a deployed revision, for `edgectl doctor`."""
 
 
-CHANGED_DEFAULTS: tuple[ChangedDefault, ...] = ()
+CHANGED_DEFAULTS: tuple[ChangedDefault, ...] = (
+    ChangedDefault(
+        restore=failover_modes.restore_old_modes, describe=failover_modes.describe_pending_modes
+    ),
+)
 
 
 def with_deployed_defaults(request: DeployRequest, deployed: Deployment) -> DeployRequest:

@@ -13,6 +13,7 @@ from edge.ctl.compose import compatibility_mode
 from edge.ctl.deploy.fitting import (
     compose_fitting,
     empty_volumes,
+    failover_modes,
     kept_volumes,
     running_values,
     swarm_fitting,
@@ -174,6 +175,12 @@ def record_reading(request: DeployRequest, fleet: Fleet) -> StepResult:
     return replace(request, workloads=workloads), [DeployNotice(e, "plan-note") for e in notes]
 
 
+def choose_failover_modes(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Give each workload without ``failover`` the mode that is safe for its data."""
+    with_data = images.workloads_with_image_data(fleet, request.workloads, request.declared_volumes)
+    return failover_modes.with_default_modes(request, with_data), ()
+
+
 STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     old_machines.drop_temporary_mark,
     add_backup_fleet_id,
@@ -187,4 +194,5 @@ STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     warn_of_exposed_backup_logins,
     record_reading,  # the mark depends on the final workloads
     job_timeouts.keep_job_timeouts,  # compares the marked workloads with the deployed ones
+    choose_failover_modes,  # later, because a deployed revision may have the parser's modes
 )

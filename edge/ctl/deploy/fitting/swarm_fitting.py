@@ -33,7 +33,7 @@ def fit_placements(
         placement = placements.get(original.name, SwarmPlacement())
         group = workloads if is_together else (original,)
         workload, warnings = _fit_labels(original, placement, fleet, _data_devices(group, fleet))
-        for step in (_fit_global_mode, _fit_failover, _fit_routing_mesh, _fit_replicas):
+        for step in (_fit_global_mode, _fit_routing_mesh, _fit_replicas):
             workload, warning = step(workload, placement, fleet)
             warnings.append(warning)
         fitted.append((workload, warnings))
@@ -102,17 +102,6 @@ def _fit_global_mode(
     advice = "to run it on every device, write `x-edge: { every: '*' }`"
     kept = replace(workload, every="", replicas=before.replicas)
     return kept, f"mode global is ignored, because {why}; {advice}"
-
-
-def _fit_failover(
-    workload: Workload, placement: SwarmPlacement, fleet: FleetState
-) -> tuple[Workload, str]:
-    paths = fleet.image_volumes.get(workload.name)
-    if not placement.fails_over or not paths:
-        return workload, ""
-    why = f"its image stores data in {join_truncated(paths)}"
-    advice = "to fail over without that data, write `x-edge: { failover: available }`"
-    return replace(workload, failover="none"), f"does not fail over, because {why}; {advice}"
 
 
 def _fit_routing_mesh(

@@ -51,14 +51,29 @@ def volumes_by_workload(
     ``declared`` maps image IDs to their `VOLUME` paths. Other images are read from the cache; no
     registry is contacted. Workloads without such paths are left out.
     """
-    missing = _image_names(workloads).keys() - declared.keys()
-    known = {**image_resolver(fleet).cached_image_volume_paths(missing), **declared}
+    known = _known_volumes(fleet, workloads, declared)
     by_workload = {}
     for workload in workloads:
         paths = (p for each in _image_names([workload]) for p in known.get(each, ()))
         if uncovered := image_volumes.unmounted_volume_paths(workload, paths):
             by_workload[workload.name] = uncovered
     return by_workload
+
+
+def workloads_with_image_data(
+    fleet: Fleet, workloads: Collection[Workload], declared: VolumePathsByName
+) -> set[str]:
+    """Return the workloads that get an automatic volume, or whose image could not be read."""
+    known = _known_volumes(fleet, workloads, declared)
+    unread = {each.name for each in workloads if _image_names([each]).keys() - known.keys()}
+    return unread | volumes_by_workload(fleet, workloads, known).keys()
+
+
+def _known_volumes(
+    fleet: Fleet, workloads: Collection[Workload], declared: VolumePathsByName
+) -> VolumePathsByName:
+    missing = _image_names(workloads).keys() - declared.keys()
+    return {**image_resolver(fleet).cached_image_volume_paths(missing), **declared}
 
 
 def fetch_startup_config(fleet: Fleet, image: Image, logins: Logins) -> OciStartupConfig:
@@ -228,7 +243,7 @@ class ManifestImages:
         for name in sorted({new[each] for each in new.keys() - declared.keys()}):
             self._fleet.ui.print_message(
                 f"warning: cannot read the configuration of image {name}, "
-                "so its VOLUME paths are not checked for data loss"
+                "so it may have a VOLUME, and does not fail over by default"
             )
         return declared
 

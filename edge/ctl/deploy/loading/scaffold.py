@@ -28,7 +28,6 @@ RESERVED_PORTS = frozenset({8443, 8445, 8446, 8883})
 """The default ports of the hub, the mesh, its tunnel and the broker, which may share a device."""
 EXAMPLE_WORKLOAD: Mapping[str, object] = {
     "image": "docker.io/library/nginx:1.28",
-    "failover": "available",
     "user": "nginx",
     "tmpfs": ["/run", "/var/cache/nginx"],
     "ports": ["8080:80"],
@@ -38,9 +37,8 @@ COMMENTS = {
     "tmpfs": "In-memory folders that the program can write to.",
     "init": "The image has its own init system, which must be PID 1.",
     "ports": "Ports that are open to the device's network, as DEVICE:CONTAINER.",
-    "volumes": "Persistent data, as NAME:PATH. A volume stays on its device.",
+    "volumes": "Persistent data, as NAME:PATH. The workload stays on the device that has it.",
     "health": "A deploy succeeds only if this check passes.",
-    "failover": 'If the device fails, "available" moves the replica (not its data); "none" waits.',
 }
 OPTIONAL_SETTINGS = """
 # Other common settings:
@@ -70,8 +68,7 @@ def example(folder: str) -> Scaffold:
 def from_image(folder: str, image: str, config: OciStartupConfig) -> Scaffold:
     """Return a manifest with an image's ports, volumes and health check."""
     workload = _name(posixpath.basename(manifest.reference(image).repository))
-    failover = "none" if config.volumes else "available"
-    settings: dict[str, object] = {"image": image, "failover": failover}
+    settings: dict[str, object] = {"image": image}
     if (config.entrypoint or ())[:1] == ("/init",):  # s6-overlay
         settings["init"] = False
     ports, warnings = _published_ports(config.exposed_ports or ())

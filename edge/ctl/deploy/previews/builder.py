@@ -59,7 +59,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = new_groups.mark_restarts(plan, data_input, rows.replicas)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
-    plan = data_warnings.add_data_warnings(plan, data_input, request.default_failover)
+    plan = data_warnings.add_data_warnings(plan, data_input)
     staged_rows = rows.replicas if plan.is_new_version and deployment.fallback else ()
     plan = replace(
         plan,

@@ -16,17 +16,11 @@ from edge.status import replicated_data
 from edge.util.text_utils import join_truncated, names_by_reason
 
 
-def add_data_warnings(
-    plan: DeployPlan, inputs: ImpactInput, default_failover: Collection[str]
-) -> DeployPlan:
-    """Return the deploy preview with warnings about data that could be lost or exposed.
-
-    ``default_failover`` names the workloads whose manifest does not set `failover`.
-    """
+def add_data_warnings(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
+    """Return the deploy preview with warnings about data that could be lost or exposed."""
     warnings = (
         *plan.warnings,
         *_abandoned_sites(inputs, plan.changes),
-        *_implicit_failover(inputs, default_failover),
         *missing_data_warnings(inputs, plan.changes),
         *left_data.removed_workload_warnings(inputs, plan.changes),
         *left_data.unselected_device_warnings(inputs, plan.changes),
@@ -62,24 +56,6 @@ def _abandoned_sites(inputs: ImpactInput, changes: Collection[ReplicaChange]) ->
             f"{join_truncated(names)} will no longer run at {where}; volumes are kept."
             " To update some sites first, use the rollout's `waves` instead of `sites`"
         )
-
-
-def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[str]:
-    workloads = inputs.after.workloads
-    for workload in workloads:
-        if workload.name not in names or workload.failover == "none":
-            continue
-        if replicated_data.replicating_workload(inputs.after, workload):
-            continue
-        image_paths = inputs.image_volumes.get(workload.name, ())
-        data = (*volumes.writable_mount_sources(workload), *image_paths)
-        if data and not volumes.services_sharing_volume(workloads, workload):
-            yield (
-                f"{workload.name} writes to {join_truncated(data)} and does not set `failover`: if"
-                " its device fails, it starts on another one WITHOUT"
-                ' that data. Set failover = "none" to keep it with its data, `replicate` to'
-                ' copy named volumes to a standby, or failover = "available" to accept this'
-            )
 
 
 def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:

@@ -77,7 +77,7 @@ def test_a_stateful_set_keeps_its_host_name_claim_and_dns_name():
     spec = {"volumeClaimTemplates": [{"metadata": {"name": "v"}, "spec": {}}]}
     headless = service("h", ports=[{"port": 1, "targetPort": 80}], clusterIP="None")
     web = translate(workload(kind="StatefulSet", spec=spec, volumeMounts=MOUNT), headless)["web"]
-    assert (web["hostname"], web["failover"], web["serves"]) == ("web-0", "none", [80])
+    assert (web["hostname"], web["serves"]) == ("web-0", [80])
     assert (web["volumes"], web["seeds"]) == (["web-v:/data"], {"web-v": ""})
     assert "web-0.h.ns.svc.cluster.local" in web["aliases"]
 
@@ -221,10 +221,10 @@ def test_a_service_also_mounts_the_files_of_its_init_job():
     assert result["web"]["mounts"] == {"/.init/c": "shop/c"}
 
 
-def test_workloads_that_share_a_claim_share_a_device_and_a_failover_mode():
+def test_workloads_that_share_a_claim_share_a_device_and_the_default_mode():
     result = translate(mounting(USES_CLAIM), mounting(USES_CLAIM, name="b"), workload("c"), CLAIM)
     assert result.content["together"]
-    assert {each["failover"] for each in result.content["workload"].values()} == {"none"}
+    assert not any("failover" in each for each in result.content["workload"].values())
 
 
 @pytest.mark.parametrize(
@@ -243,7 +243,6 @@ def test_workloads_that_share_a_claim_share_a_device_and_a_failover_mode():
         ({"emptyDir": {"medium": "Memory", "sizeLimit": "256M"}}, "/dev/shm", "shm_size", "256MB"),
         ({"hostPath": {"path": "/srv/x"}}, "/x", "volumes", ["/srv/x:/x:create"]),
         ({"hostPath": {"path": "/srv/x", "type": "Directory"}}, "/x", "volumes", ["/srv/x:/x"]),
-        ({"hostPath": {"path": "/srv/x"}}, "/x", "failover", "none"),
         ({"hostPath": {"path": "/etc/localtime"}}, "/etc/localtime", "timezone", "local"),
         ({"hostPath": {"path": "/dev/ttyUSB0"}}, "/dev/z", "devices", ["/dev/ttyUSB0:/dev/z"]),
     ],

@@ -86,11 +86,6 @@ def test_a_device_is_not_labelled_for_an_ignored_constraint(keys, is_labelled):
     assert rows == (proposed if is_labelled else original)
 
 
-def test_a_volume_of_the_image_prevents_failover():
-    fitted, warnings = fit(ON_SSD, image_volumes={"web": ("/data",)})
-    assert (fitted.failover, warnings) == ("none", 1)
-
-
 @pytest.mark.parametrize(
     ("state", "publish"),
     [

@@ -48,12 +48,20 @@ def test_warns_about_ports_beyond_the_limit():
     assert (len(workload.ports), len(warnings)) == (128, 1)
 
 
-def test_gives_each_volume_its_own_name_and_disables_failover():
+def test_gives_each_volume_its_own_name():
     paths = ["/a/data", "/a/data/", "b/data", "/日本", "/", "/dev/x", "/x:ro"]
     workload, warnings = build(Volumes=dict.fromkeys(paths))
     assert [each.target for each in workload.volumes] == ["/a/data", "/b/data", "/日本"]
     assert len({each.source for each in workload.volumes}) == 3
-    assert (len(warnings), workload.failover) == (3, "none")
+    assert len(warnings) == 3
+
+
+def test_leaves_the_failover_mode_to_the_deploy():
+    """A written mode would be refused as soon as the user adds a volume."""
+    from_image = scaffold.from_image(
+        "shop", "example.org/web:1", indexes.OciStartupConfig(cmd=("web",))
+    )
+    assert "failover" not in {*scaffold.example("shop").settings, *from_image.settings}
 
 
 def test_copies_the_health_check_within_the_limits():

@@ -3,8 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import manifest, placement
-from edge.ctl.deploy.loading.request import build_request
+from edge import placement
 from edge.ctl.deploy.previews import data_warnings, plan
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.rollout import drain_status
@@ -12,7 +11,7 @@ from edge.model import Volume, VolumeStatus
 from edge.model.replication import DataStatus, Replicate
 from edge.placement import NodeView
 from tests.support import builders
-from tests.support.stateful import backup, database
+from tests.support.stateful import database
 
 DB = "notes/db.1"
 NAMED = VolumeStatus(deployment="notes", volume="data", slot=DB)
@@ -25,7 +24,7 @@ def fleet(*stored):
     return first, NodeView(name="n2", site="home", labels={"at": "two"}, volumes=())
 
 
-def warnings(*workloads, before=None, stored=(), default_failover=(), **ground):
+def warnings(*workloads, before=None, stored=(), **ground):
     old = builders.deployment("notes", workloads=(before,)) if before else None
     new = builders.deployment("notes", 2, workloads=workloads)
     nodes, where = fleet(*stored), {DB: "n1"} if old else {}
@@ -33,18 +32,7 @@ def warnings(*workloads, before=None, stored=(), default_failover=(), **ground):
     by_name = {node.name: node for node in nodes}
     known = ImpactInput(before=old, after=new, nodes=by_name, others={}, **ground)
     planned = plan.make_deploy_plan(old, new, placed, where)
-    return data_warnings.add_data_warnings(planned, known, default_failover).warnings
-
-
-@pytest.mark.parametrize(
-    ("line", "count"), [("", 1), ('failover = "available"', 0), ('failover = "none"', 0)]
-)
-def test_a_writable_volume_needs_an_explicit_failover(line, count):
-    text = 'name = "notes"\n[workload.db]\nimage = "r.example/db"\n'
-    written = manifest.parse(f'{text}volumes = ["data:/d"]\n{line}')
-    workloads = manifest.resolve(written, {"r.example/db": builders.image()})
-    implicit = build_request(written, workloads, {}).default_failover
-    assert len(warnings(*workloads, default_failover=implicit)) == count
+    return data_warnings.add_data_warnings(planned, known).warnings
 
 
 @pytest.mark.parametrize("every", ["site", "*"])
@@ -56,17 +44,9 @@ def test_names_the_sites_that_lose_a_workload(every, sites):
     where = placement.assign([old], nodes.values(), {}).places
     planned = plan.make_deploy_plan(old, new, placement.assign([new], nodes.values(), {}), where)
     inputs = ImpactInput(before=old, after=new, nodes=nodes)
-    text = " ".join(data_warnings.add_data_warnings(planned, inputs, ()).warnings)
+    text = " ".join(data_warnings.add_data_warnings(planned, inputs).warnings)
     assert ("south" in text) == (sites == ("north",))
     assert "north" not in text
-
-
-def test_an_image_volume_needs_an_explicit_failover_too():
-    service = database(volumes=(), failover="available")
-    assert warnings(service, default_failover={"db"}) == ()
-    paths = {"db": ("/var/lib/db",)}
-    (warning,) = warnings(service, default_failover={"db"}, image_volumes=paths)
-    assert "/var/lib/db" in warning
 
 
 @pytest.mark.parametrize(("own", "node"), [(FROM_IMAGE, "n1"), (LOGS, "n2")])
@@ -79,7 +59,7 @@ def test_remounted_volume_gets_its_replica_back_or_a_warning(own, node):
     assert placed.places == {DB: node}
     planned = plan.make_deploy_plan(old, new, placed, {DB: "n2"})
     inputs = ImpactInput(before=old, after=new, nodes=nodes)
-    text = " ".join(data_warnings.add_data_warnings(planned, inputs, ()).warnings)
+    text = " ".join(data_warnings.add_data_warnings(planned, inputs).warnings)
     assert ("notes/data@n1" in text) == (node == "n2")
 
 
@@ -93,12 +73,8 @@ def test_replicated_volume_that_a_rollback_unmounted_needs_its_history(has_histo
     planned = plan.make_deploy_plan(failed, new, placed, {DB: "n2"})
     running = {DB: database(volumes=())}
     inputs = ImpactInput(before=failed, after=new, nodes=nodes, older_workloads=running)
-    text = " ".join(data_warnings.add_data_warnings(planned, inputs, ()).warnings)
+    text = " ".join(data_warnings.add_data_warnings(planned, inputs).warnings)
     assert ("notes/data@n1" in text) != has_history
-
-
-def test_a_job_that_follows_its_service_needs_no_failover():
-    assert warnings(backup(), database(), default_failover={"backup"}) == ()
 
 
 @pytest.mark.parametrize("name", ["db", "renamed"])
@@ -158,5 +134,5 @@ def test_a_renamed_volume_has_one_warning_that_names_its_workloads():
 
     inputs = ImpactInput(before=stack("old"), after=stack("new"), nodes={})
     planned = plan.make_deploy_plan(inputs.before, inputs.after, placement.Placement(places={}), {})
-    (warning,) = data_warnings.add_data_warnings(planned, inputs, ()).warnings
+    (warning,) = data_warnings.add_data_warnings(planned, inputs).warnings
     assert warning.startswith("api, ui:")

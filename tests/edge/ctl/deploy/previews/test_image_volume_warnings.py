@@ -2,7 +2,6 @@
 
 import pytest
 
-from edge.ctl.deploy.previews import data_warnings
 from edge.model import Volume
 from edge.model.status import VolumeStatus
 from tests.support import builders as a
@@ -21,10 +20,3 @@ def test_mounting_the_anonymous_volume_by_name_keeps_its_data(source, replicas, 
     devices = (view("n1", volumes=(stored,)), view("n2"))
     inputs = impact_input(version(1), after, *devices, old_image_volumes=PATHS)
     assert len(plan_in_place(inputs, replicas).warnings) == warnings
-
-
-def test_a_drain_is_not_said_to_lose_the_data_that_it_moves():
-    first = version(1, a.workload("web", failover="available"))
-    inputs = impact_input(None, first, view("n1"), image_volumes=PATHS)
-    (warning,) = data_warnings.add_data_warnings(plan_in_place(inputs, 1), inputs, {"web"}).warnings
-    assert "drain" not in warning
