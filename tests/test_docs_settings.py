@@ -10,7 +10,7 @@ from edge.ctl.commands.simulate import simulate
 from tests.support import manual
 
 ONE, TWO, LEADER = manual.code_blocks("start/choose-settings.md", "toml")
-THREE = TWO.replace("[workload.db]\n", '[workload.db]\nfailover = "strict"\nlease = "30s"\n')
+THREE = TWO.replace('failover = "available"\n', "")
 """The page describes this manifest as an edit of the one for two devices."""
 DATABASE = "shop/db~shop-1"
 FAULT_AT = 60
