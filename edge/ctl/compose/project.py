@@ -59,6 +59,7 @@ from edge.ctl.compose.service import (
 from edge.ctl.compose.swarm import stack
 from edge.errors import ManifestError
 from edge.manifest import user_texts
+from edge.manifest.drafts import LocalFolder
 from edge.manifest.line_numbers import KeyPath
 from edge.manifest.swarm import SwarmPlacement
 
@@ -92,6 +93,9 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     secrets: tuple[SecretSource, ...]
     files: Mapping[str, str]
     """Inline configs that must be written next to the manifest, by file name."""
+    has_written_name: bool = True
+    unsent_volumes: Mapping[str, LocalFolder] = {}
+    """Volume name → the data that Docker would mount there, and that is never sent."""
     swarm: Mapping[str, SwarmPlacement] = {}
     """Workload name → its placement settings that come from Swarm's keys."""
     writable_folders: frozenset[str] = frozenset()
@@ -167,6 +171,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
     return msgspec.structs.replace(
         result,
         notices=notices,
+        has_written_name=loaded.has_written_name,
         writable_folders=project.writable_folders,
         secret_rules=project.secret_rules,
         variables=project.variables,
@@ -248,7 +253,8 @@ def _convert_services(
     tagged = [(name, item) for name, own in outcomes.items() for item in own]
     secrets = [item for _, item in tagged if isinstance(item, SecretSource)]
     tagged += ((project.workloads[name], e) for name, e in storage.nested_mount_notices(services))
-    problems += diagnostics.volume_name_errors(e for _, e in tagged if isinstance(e, VolumeMapping))
+    volumes = [item for _, item in tagged if isinstance(item, VolumeMapping)]
+    problems += diagnostics.volume_name_errors(volumes)
     if problems:
         raise diagnostics.combine_errors(problems)
     tables: dict[str, dict[str, object]] = {}
@@ -277,6 +283,7 @@ def _convert_services(
     return ConversionResult(
         content={**head, "workload": tables},
         origins=places,
+        unsent_volumes={each.name: each.unsent for each in volumes if each.unsent},
         swarm=swarm.placements,
         notices=tuple(notices),
         secrets=tuple(secrets),

@@ -64,13 +64,11 @@ def confirm_data_location(draft: PreparedDeploy, *, is_yes: bool, advice: str) -
         return
     name = draft.plan.name
     nodes = join_truncated(sorted({each.node for each in changes}))
-    left = join_truncated(sorted({each.before for each in changes if each.before}))
-    behind = f", and leave its data on {left} behind" if left else ""
     if is_yes or terminal.is_interactive():
-        terminal.print_message(f"{name} will keep its data on {nodes}{behind}")
+        terminal.print_message(f"{name} will keep its data on {nodes}")
         return
     problem = f"cannot deploy {name} without confirmation: it would keep its data on {nodes}"
-    raise CommandExit(ExitCode.FAILURE, f"{problem}{behind}; {advice}, or confirm with --yes")
+    raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}, or confirm with --yes")
 
 
 def _auto_placed_data(draft: PreparedDeploy) -> list[ReplicaChange]:

@@ -6,7 +6,6 @@ from itertools import combinations
 from msgspec.structs import replace
 
 from edge.ctl.deploy.previews.impact import ImpactInput
-from edge.ctl.deploy.previews.layout_edits import left_data
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
@@ -21,11 +20,7 @@ def add_data_warnings(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
     warnings = (
         *plan.warnings,
         *_abandoned_sites(inputs, plan.changes),
-        *missing_data_warnings(inputs, plan.changes),
-        *left_data.removed_workload_warnings(inputs, plan.changes),
-        *left_data.unselected_device_warnings(inputs, plan.changes),
-        *left_data.replaced_volume_warnings(inputs),
-        *left_data.remounted_volume_warnings(inputs, plan.changes),
+        *_waiting_replicas(inputs, plan.changes),
         *_nested(inputs),
         *_unsealed(inputs),
         *_split(inputs.after, plan.changes),
@@ -58,8 +53,8 @@ def _abandoned_sites(inputs: ImpactInput, changes: Collection[ReplicaChange]) ->
         )
 
 
-def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
-    """Warn of replicas whose data is on another device than theirs, or on an unavailable one."""
+def _waiting_replicas(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
+    """Warn of replicas whose data is on an unavailable device, or must be moved to theirs."""
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
         return
@@ -81,24 +76,18 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
         group = colocation.colocated_workloads(inputs.after, workload)
         if source and data_moves.is_moved_by_device(source, group):
             continue
-        if name in inputs.unavailable and name != change.node and is_replicated:
-            yield (
-                f"{replica_of(change.slot)} has its data on {name}, which is unavailable; on"
-                f" {change.node} it can start only from a copy, which lacks the latest writes"
-            )
-        elif name != change.node and is_replicated:
-            yield f"{replica_of(change.slot)} {_move_effect(inputs, name, NodeName(change.node))}"
-        elif name != change.node:
-            yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
-        elif name in inputs.unavailable:
-            stays = workload.failover == "none" or workload.every
-            effect = "waits for that device" if stays else "may start elsewhere WITHOUT that data"
-            if is_replicated and not stays:
+        replica = replica_of(change.slot)
+        unavailable = f"{replica} has its data on {name}, which is unavailable"
+        if name == change.node and name in inputs.unavailable:
+            effect = "waits for that device"
+            if is_replicated and workload.failover != "none" and not workload.every:
                 effect = "may fail over to a copy, which lacks the latest writes"
-            yield (
-                f"{replica_of(change.slot)} has its data on {name}, which is unavailable,"
-                f" so it {effect}"
-            )
+            yield f"{unavailable}, so it {effect}"
+        elif name != change.node and is_replicated and name in inputs.unavailable:
+            effect = "it can start only from a copy, which lacks the latest writes"
+            yield f"{unavailable}; on {change.node} {effect}"
+        elif name != change.node and is_replicated:
+            yield f"{replica} {_move_effect(inputs, name, NodeName(change.node))}"
 
 
 def _move_effect(inputs: ImpactInput, source: NodeName, target: NodeName) -> str:

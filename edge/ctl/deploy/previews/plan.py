@@ -49,6 +49,17 @@ class ReplicaChange(msgspec.Struct, frozen=True, kw_only=True):
     """Compressed bytes to download; None if unknown."""
 
 
+class Separation(msgspec.Struct, frozen=True, kw_only=True):
+    """One way in which a command would take a replica from its data."""
+
+    problem: str
+    remedy: str
+    """How to keep the data."""
+    workload: str = ""
+    node: str = ""
+    """With ``workload``: the device that the scheduler must allow it to leave."""
+
+
 class NetworkPolicyChange(msgspec.Struct, frozen=True, kw_only=True):
     """A workload's permission to connect to a service's ports: new, unchanged or removed."""
 

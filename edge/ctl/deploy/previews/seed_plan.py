@@ -10,8 +10,7 @@ from msgspec.structs import replace
 
 from edge import folders
 from edge.ctl.deploy.previews.impact import ImpactInput
-from edge.ctl.deploy.previews.plan import DeployPlan
-from edge.ctl.deploy.previews.separations.stored_data import Separation
+from edge.ctl.deploy.previews.plan import DeployPlan, Separation
 from edge.documents import Deployment
 from edge.errors import ConfigError
 from edge.folders import GIT_FOLDER

@@ -3,7 +3,8 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from edge import control_labels
-from edge.ctl.deploy.previews.separations.stored_data import DataChange, DataOwner, Separation
+from edge.ctl.deploy.previews.plan import Separation
+from edge.ctl.deploy.previews.separations.stored_data import DataChange, DataOwner
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, parts_of, replica_of, workload_of

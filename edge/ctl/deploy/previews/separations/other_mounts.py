@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 from edge import control_labels, image_volumes
 from edge.ctl.deploy.fitting import kept_volumes
 from edge.ctl.deploy.previews.impact import ImpactInput
-from edge.ctl.deploy.previews.plan import ReplicaChange
-from edge.ctl.deploy.previews.separations.stored_data import DataChange, DataOwner, Separation
+from edge.ctl.deploy.previews.plan import ReplicaChange, Separation
+from edge.ctl.deploy.previews.separations.stored_data import DataChange, DataOwner
 from edge.documents import Deployment
 from edge.model import Volume, VolumeStatus, Workload
 from edge.names import Slot, replica_of, workload_of

@@ -11,9 +11,10 @@ from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning.planner import PlannedRevision
 from edge.ctl.deploy.previews import seed_plan
 from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.plan import Separation
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.previews.separations import other_devices, other_mounts
-from edge.ctl.deploy.previews.separations.stored_data import DataChange, Separation
+from edge.ctl.deploy.previews.separations.stored_data import DataChange
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.rollout import old_revisions
 from edge.documents import Deployment

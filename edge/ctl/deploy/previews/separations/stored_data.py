@@ -11,17 +11,6 @@ from edge.names import NodeName, Slot, deployment_of, parts_of, slot_order, work
 from edge.placement import NodeView, Placement, filters, slot_kinds
 
 
-class Separation(Struct, frozen=True, kw_only=True):
-    """One way in which a command would take a replica from its data."""
-
-    problem: str
-    remedy: str
-    """How to keep the data."""
-    workload: str = ""
-    node: str = ""
-    """With ``workload``: the device that the scheduler must allow it to leave."""
-
-
 class DataOwner(Struct, frozen=True, kw_only=True):
     """A replica that runs, or was stopped or deleted, and the device that has its data."""
 

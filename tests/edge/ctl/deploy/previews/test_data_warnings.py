@@ -1,14 +1,11 @@
-"""A plan warns wherever a replica would run without its data."""
+"""The risks to data that a plan warns of; `test_separations` has those that it refuses."""
 
 import pytest
-from msgspec.structs import replace
 
 from edge import placement
 from edge.ctl.deploy.previews import data_warnings, plan
 from edge.ctl.deploy.previews.impact import ImpactInput
-from edge.ctl.rollout import drain_status
 from edge.model import Volume, VolumeStatus
-from edge.model.replication import DataStatus, Replicate
 from edge.placement import NodeView
 from tests.support import builders
 from tests.support.stateful import database
@@ -50,63 +47,18 @@ def test_names_the_sites_that_lose_a_workload(every, sites):
 
 
 @pytest.mark.parametrize(("own", "node"), [(FROM_IMAGE, "n1"), (LOGS, "n2")])
-def test_remounted_volume_gets_its_replica_back_or_a_warning(own, node):
+def test_remounted_volume_gets_its_replica_back_unless_it_has_another(own, node):
     logs = (Volume(source="logs", target="/logs"),) if own is LOGS else ()
     old = builders.deployment("notes", workloads=(database(volumes=logs),))
     new = builders.deployment("notes", 2, workloads=(database(volumes=logs + database().volumes),))
     nodes = {"n1": fleet(NAMED)[0], "n2": NodeView(name="n2", site="home", volumes=(own,))}
     placed = placement.assign([new], nodes.values(), placement.held([old], {DB: "n2"}))
     assert placed.places == {DB: node}
-    planned = plan.make_deploy_plan(old, new, placed, {DB: "n2"})
-    inputs = ImpactInput(before=old, after=new, nodes=nodes)
-    text = " ".join(data_warnings.add_data_warnings(planned, inputs).warnings)
-    assert ("notes/data@n1" in text) == (node == "n2")
-
-
-@pytest.mark.parametrize("has_history", [False, True])
-def test_replicated_volume_that_a_rollback_unmounted_needs_its_history(has_history):
-    workloads = (database(replicate=Replicate()),)
-    failed, new = (builders.deployment("notes", each, workloads=workloads) for each in (2, 3))
-    data = (DataStatus(slots=(DB,), role="primary"),) if has_history else ()
-    nodes = {"n1": replace(fleet(NAMED)[0], data=data), "n2": fleet()[1]}
-    placed = placement.assign([new], [nodes["n2"]], {})
-    planned = plan.make_deploy_plan(failed, new, placed, {DB: "n2"})
-    running = {DB: database(volumes=())}
-    inputs = ImpactInput(before=failed, after=new, nodes=nodes, older_workloads=running)
-    text = " ".join(data_warnings.add_data_warnings(planned, inputs).warnings)
-    assert ("notes/data@n1" in text) != has_history
-
-
-@pytest.mark.parametrize("name", ["db", "renamed"])
-def test_moving_away_from_the_data_is_a_warning(name):
-    assert warnings(database(name), before=database(), stored=[NAMED]) == ()
-    moved = database(name, require={"at": "two"})
-    (warning,) = warnings(moved, before=database(), stored=[NAMED])
-    assert "n1" in warning
-
-
-def test_a_rename_names_the_image_volume_that_stays():
-    old, new = database(volumes=()), database("pg", volumes=())
-    (warning,) = warnings(new, before=old, stored=[FROM_IMAGE])
-    assert "notes/db-1@n1" in warning
 
 
 def test_services_that_share_a_volume_across_devices_are_a_warning():
     apart = database(require={"at": "one"}), database("app", require={"at": "two"})
     assert len(warnings(*apart)) == 1
-
-
-@pytest.mark.parametrize(("stored", "count"), [((NAMED,), 1), ((), 0)])
-def test_a_label_change_that_evicts_data_is_a_warning(stored, count):
-    notes = builders.deployment("notes", workloads=(database(require={"at": "two"}),))
-    current = placement.held([notes], {DB: "n1"})
-    assert len(drain_status.eviction_warnings(fleet(*stored), current, {"notes": notes})) == count
-
-
-def test_another_volume_at_the_same_path_is_a_warning():
-    typo = database(volumes=(Volume(source="dta", target="/data"),))
-    (warning,) = warnings(typo, before=database(), stored=[NAMED])
-    assert "/data" in warning
 
 
 def test_a_secret_that_becomes_plain_text_is_a_warning():
@@ -124,15 +76,3 @@ def test_a_volume_above_the_image_volume_is_a_warning(path, count):
 def test_warns_if_a_starting_replica_has_its_data_on_an_unavailable_device(down, count):
     service = database(failover="available")
     assert len(warnings(service, stored=(NAMED,), unavailable=frozenset({down}))) == count
-
-
-def test_a_renamed_volume_has_one_warning_that_names_its_workloads():
-    def stack(source):
-        mounts = (Volume(source=source, target="/data"),)
-        workloads = tuple(builders.workload(name, volumes=mounts) for name in ("api", "ui"))
-        return builders.deployment(workloads=workloads)
-
-    inputs = ImpactInput(before=stack("old"), after=stack("new"), nodes={})
-    planned = plan.make_deploy_plan(inputs.before, inputs.after, placement.Placement(places={}), {})
-    (warning,) = data_warnings.add_data_warnings(planned, inputs).warnings
-    assert warning.startswith("api, ui:")
