@@ -266,17 +266,7 @@ def _convert_services(
         places |= {("workload", workload, *path): e for path, e in origins.items()}
     swarm = stack.translate_stack(project, tables)
     tagged += swarm.notices
-    tables = _with_replication_defaults(project, swarm)
-    tables = {name: _in_written_order(table) for name, table in tables.items()}
-    head: dict[str, object] = {"name": project.name}
-    if len(tables) > 1:  # they share folders, and wait for each other
-        head["together"] = replication.can_share_device(tables.values())
-    head |= {**swarm.head, **project.extension}
-    tables = replication.without_implied_failover(tables, _services_with(project, "failover"))
-    # Earlier releases refused `every` under `x-edge`, and ignored the order of separate services.
-    if not (head.get("together") or project.every or _services_with(project, "every")):
-        for item in tables.values():
-            item.pop("needs", None)
+    head, tables = _arrange_services(project, swarm)
     notices = [*diagnostics.format_notices(tagged)]
     if len(tables) > 1 and not head["together"] and "together" not in project.extension:
         notices.append(_split_notice(project))
@@ -318,12 +308,23 @@ def _split_notice(project: ComposeProject) -> str:
     return stack.INDEPENDENT_NOTICE if project.is_swarm else diagnostics.NOT_COLOCATED_NOTICE
 
 
-def _with_replication_defaults(
+def _arrange_services(
     project: ComposeProject, swarm: stack.Stack
-) -> dict[str, dict[str, object]]:
+) -> tuple[dict[str, object], dict[str, dict[str, object]]]:
+    """Return the manifest's top-level keys, and its workload tables with their failover modes."""
     explicit = _services_with(project, "failover")
-    together = {**swarm.head, **project.extension}.get("together")
-    return replication.with_default_failover(swarm.tables, explicit, together)
+    written = {**swarm.head, **project.extension}
+    tables = replication.with_default_failover(swarm.tables, explicit, written.get("together"))
+    tables = {name: _in_written_order(table) for name, table in tables.items()}
+    head: dict[str, object] = {"name": project.name}
+    if len(tables) > 1:  # they share folders, and wait for each other
+        head["together"] = replication.can_share_device(tables.values())
+    head |= written
+    # Earlier releases refused `every` under `x-edge`, and ignored the order of separate services.
+    if not (head.get("together") or project.every or _services_with(project, "every")):
+        for item in tables.values():
+            item.pop("needs", None)
+    return head, replication.without_implied_failover(tables, explicit)
 
 
 def _inline_files(outcomes: Sequence[Translation]) -> dict[str, str]:
