@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge.ctl.compose import privileges
 from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
-from edge.ctl.deploy.fitting import changed_defaults, host_labels, steps
+from edge.ctl.deploy.fitting import changed_defaults, failover_modes, host_labels, steps
 from edge.ctl.deploy.loading.images import ManifestImages
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
 from edge.ctl.deploy.planning import planner, secret_changes, site_exceptions
@@ -130,6 +130,9 @@ def prepare_deploy(
     problem = leader_problem or _reused_name_problem(fleet, draft)
     if not problem and request.has_implied_name:
         problem = project_names.other_project_problem(draft.running, draft.deployment)
+    if not problem and is_manifest:
+        voters = failover_modes.count_voters(request, draft.before, planned.failover.inputs)
+        problem = failover_modes.find_problem(request, draft.impact_input.image_volumes, voters)
     if not problem and (is_manifest or _mounts_other_volumes(draft)):
         inputs = replace(draft.impact_input, before=draft.running)
         problem = remounts.separated_volume_problem(inputs, draft.plan.changes)
