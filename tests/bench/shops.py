@@ -256,6 +256,9 @@ def _time_cold_plan(meter: Meter, path: str, rounds: int) -> None:
 
 
 def _deploy_with_secrets(meter: Meter, path: str, rounds: int) -> None:
+    with open_fleet() as fleet:
+        names = [*fleet.snapshot.devices()]
+    list(_edgectl("node", "approve", *names))
     measure.wait_quiet()
     with meter.step("generation", "hub", "edgectl"):
         list(_edgectl("secret", "generate", "shop/db-password", "--site", "s*", "--yes"))

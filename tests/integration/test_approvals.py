@@ -14,7 +14,7 @@ from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from tests.support import builders, secret_shop
 
 pytestmark = pytest.mark.long
-shop = secret_shop.shop
+shop = secret_shop.new_shop
 
 
 @pytest.fixture(autouse=True)
@@ -113,8 +113,9 @@ def test_only_yes_sends_a_secret_to_a_device_that_a_deploy_labels(shop):
     newcomer.edgectl("node", "label", "vault", "floor=1")  # cannot verify the old approval
     shop.ec("secret", "set", "vault/pin", "--from-file", "-", given=b"7")
     manifest = single_replica(shop, "vault", 'secrets = { pin = "/run/secrets/pin" }')
-    shop.ec("deploy", str(manifest), "--on", "vault", code=6)
+    shop.ec("deploy", str(manifest), "--on", "vault", "--yes", code=6)
     assert not device.secrets
+    shop.ec("node", "approve", "vault")
     shop.ec("deploy", str(manifest), "--on", "vault", "--yes")
     assert device.secrets == {"vault/pin": b"7"}
     assert approved_scopes(device) == {""}
@@ -125,15 +126,17 @@ def test_commands_report_the_secrets_of_a_new_device(shop):
     shop.ec("secret", "set", "farm/pin", "--from-file", "-", given=b"7")
     manifest = single_replica(shop, "farm", 'every = "*"\nsecrets = { pin = "/run/secrets/pin" }')
     apply = ("apply", str(manifest.parent))
-    assert "approved farm" in shop.ec(*apply, "--yes").stderr
+    assert "node approve farm" in shop.ec(*apply, "--yes", code=1).stderr
+    shop.ec("node", "approve", "farm")
+    shop.ec(*apply)
     token = shop.ec("token", "create", "--site", "farm")
     stray = shop.stage.join("stray", token.stdout)
     shop.site.until("it reports", lambda: row("stray").reporting)
-    shop.ec(*apply, "--exit-code")
+    assert "node approve stray" in shop.ec(*apply, "--yes", "--exit-code").stderr
     assert not approved_scopes(stray)
     assert "not approved: stray" in shop.ec("doctor", "-o", "wide", code=1).stdout
-    output = shop.ec(*apply, "--yes", "--exit-code", code=2).stderr
-    assert "approved stray" in output
+    shop.ec("node", "approve", "stray")
+    output = shop.ec(*apply, "--exit-code", code=2).stderr
     assert "farm/pin to stray" in output
     shop.ec(*apply, "--yes", "--exit-code")
     identity = re.search(r"v-[0-9a-f]+", token.stderr)[0]

@@ -43,6 +43,7 @@ def fleet(tmp_path_factory):
         token = hub.edgectl("token", "create", "--site", "s").stdout
         device = runner.join("n1", token, (REPLICATION_FEATURE,))
         hub.until("n1 is ready", lambda: state(hub) == "ready")
+        hub.edgectl("node", "approve", "n1")
         runner.lose("n1")
         hub.until("n1 is offline", lambda: state(hub) == "offline")
         yield SimpleNamespace(hub=hub, registry=registry, device=device, drive=folder / "drive")

@@ -119,7 +119,7 @@ def test_the_list_shows_that_a_revoked_device_used_a_token(shop):
 
 
 def test_a_revocation_names_the_secrets_that_a_removed_operator_had_sent(shop):
-    shop.stage.join("kiosk", create_token(shop.site, "kiosk"))
+    shop.enrol("kiosk", create_token(shop.site, "kiosk"))
     kim = shop.operator("kim")
     kim.edgectl("secret", "generate", "kiosk/pw")
     kim.edgectl("deploy", shop.manifest("kiosk", "pw", sites='["kiosk"]'), "--yes")
@@ -139,7 +139,7 @@ def test_a_new_login_names_the_removed_operator_whose_settings_it_keeps(alone, s
 
 def test_sync_fails_until_the_takeover_and_then_every_device_gets_the_value(shop):
     token = create_token(shop.site, "till", uses=3)
-    first = shop.stage.join("first", token)
+    first = shop.enrol("first", token)
     shop.ec("secret", "generate", "till/pw")
     shop.ec("deploy", shop.manifest("till", "pw", sites='["till"]'), "--yes")
     anna = shop.operator("anna")
@@ -147,7 +147,7 @@ def test_sync_fails_until_the_takeover_and_then_every_device_gets_the_value(shop
     first.receive = lambda data: None if b"secret" in data[:80] else receive(data)
     anna.edgectl("secret", "set", "till/pw", "--from-file", "-", given=b"annas")
     shop.ec("operator", "remove", "anna")
-    second = shop.stage.join("second", token)
+    second = shop.enrol("second", token)
     failure = shop.ec("secret", "sync", "--yes", code=1).stderr
     assert "operator countersign anna" in failure.splitlines()[-1]
     first.receive = receive

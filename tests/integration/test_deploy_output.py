@@ -81,6 +81,7 @@ def start_fleet(site, devices):
             device = devices.join(node, token)
             device.mood = passes
             device.features = (PACKS_FEATURE, SECRET_FILES_FEATURE)
+        site.edgectl("node", "approve", *nodes)
         site.edgectl("node", "label", nodes[0], "role=till")
     site.until("all report", lambda: all(row["address"] for row in site.rows("get", "nodes")))
     devices.report(*devices.puppets)

@@ -158,7 +158,9 @@ def test_password_is_not_stored_in_plain_text(shop):
 def test_sync_sends_the_login_to_a_new_device(shop):
     shop.stage.join("n2", shop.join)
     assert "n2" in shop.ec("plan", shop.manifest(), "--exit-code", code=2).stdout
-    output = shop.ec("secret", "sync", "--yes").stderr
+    assert "node approve n2" in shop.ec("secret", "sync", "--yes", code=1).stderr
+    shop.ec("node", "approve", "n2")
+    output = shop.ec("secret", "sync").stderr
     assert f"encrypted the login for {shop.host} for 1 device" in output
     shop.site.until("n2 has it", lambda: shop.held("n2"))
     shop.ec("plan", shop.manifest(), "--exit-code")

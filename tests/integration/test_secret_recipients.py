@@ -10,7 +10,7 @@ import pytest
 from edge.errors import RequestError
 from tests.support import fake_devices, hubs, secret_shop
 
-shop = secret_shop.shop
+shop = secret_shop.new_shop
 SET = ("secret", "set", "till/card", "--from-file", "-")
 
 
@@ -84,7 +84,7 @@ def test_plan_and_deploy_reject_the_same_scope_violations(shop):
 @pytest.mark.long
 def test_handover_needs_an_approval_that_the_new_scope_accepts(shop):
     ida = shop.operator("ida", "--site", "east")
-    shop.stage.join("e1", ida.edgectl("token", "create", "--site", "east").stdout)
+    shop.enrol("e1", ida.edgectl("token", "create", "--site", "east").stdout, ida)
     ida.edgectl("secret", "set", "kiosk/pin", "--from-file", "-", given=b"7")
     deploy = ("deploy", shop.manifest("kiosk", "pin", sites='["east"]'), "--yes")
     ida.edgectl(*deploy)
@@ -154,6 +154,7 @@ def test_new_machine_sees_what_a_former_key_signed(shop, how):
     """The revocation list is signed again; a deployment is reported until it is."""
     former, manifest = shop.operator(how), shop.manifest(how, "pin")
     words = ("secret", "set", f"{how}/pin", "--from-file", "-", "--yes")
+    shop.ec("node", "approve", "n1")  # a scoped operator's label has hidden it from new machines
     former.edgectl(*words, given=b"1")
     former.edgectl("deploy", manifest, "--yes")
     shop.stage.join(how, shop.ec("token", "create", "--site", "lab").stdout)
@@ -218,7 +219,7 @@ def test_device_approved_by_a_removed_operator_can_be_approved_again(shop):
 def test_scoped_operator_is_not_warned_about_other_secrets(shop):
     """It could not seal them."""
     gina = shop.operator("gina", "--site", "lab")
-    shop.stage.join("n7", shop.join)
+    shop.enrol("n7", shop.join, gina)
     gina.edgectl("secret", "sync", "--yes")
     assert "was not delivered to n7" not in gina.edgectl("doctor", "-o", "wide", code=1).stdout
     assert "till/card was not delivered to n7" in shop.ec("doctor", "-o", "wide", code=1).stdout

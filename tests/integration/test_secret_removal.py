@@ -74,7 +74,7 @@ def test_removes_a_secret_that_this_machine_cannot_verify(shop):
 
 
 def test_refuses_while_an_offline_device_runs_a_revision_with_the_secret(shop):
-    shop.stage.join("n2", shop.join)
+    shop.enrol("n2", shop.join)
     set_secret(shop.site, "kiosk/pin")
     shop.ec("deploy", shop.manifest("kiosk", "pin"), "--yes")
     shop.stage.lose("n2")

@@ -31,7 +31,7 @@ secrets = {{ key = "/run/secrets/key" }}
 def enrol(shop, site, *names):
     token = shop.ec("token", "create", "--site", site, "--uses", "2").stdout
     for name in names:
-        shop.stage.join(name, token)
+        shop.enrol(name, token)
 
 
 def test_values_are_set_before_the_first_deploy(shop):

@@ -82,6 +82,7 @@ class Device:
         command = self.lab.edgectl(*token, *replaces, *options).stdout.strip()
         print(self.run(f"{command} || [ $? = {STILL_STARTING} ]"))
         self.wait_until_ready()
+        self.lab.edgectl("node", "approve", self.name)
 
     def wait_until_ready(self) -> None:
         def is_ready() -> bool:

@@ -66,6 +66,8 @@ def run_script(script: Script, programs: Path, folder: Path, octet: int) -> list
 
     try:
         options = f"--subnet {lab.prefix}.0/24 {script.lab_options} --no-dashboard"
+        if "--no-approve" in run("edgectl lab up --help")[1]:  # the labs of 0.6.0 approve nothing
+            options += " --no-approve"
         started = run(f"edgectl lab up --name $LAB {options}")
         assert started[0] == 0, started
         variables["HUB"] = lab.layout.hub.address

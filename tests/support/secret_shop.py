@@ -26,6 +26,12 @@ class Shop:
         path.write_text("\n".join(lines))
         return str(path)
 
+    def enrol(self, name, token, operator=None):
+        """Enrol a device, which the fleet's first operator or ``operator`` approves."""
+        device = self.stage.join(name, token)
+        (operator or self.site).edgectl("node", "approve", name)
+        return device
+
     def operator(self, name, *limits):
         """Add an operator with a machine of its own."""
         other = hubs.Site(
@@ -52,7 +58,19 @@ class Shop:
 
 @pytest.fixture(scope="module")
 def shop(tmp_path_factory):
-    """A hub, and one device that is known."""
+    """A hub, and one approved device."""
+    for made in open_shop(tmp_path_factory):
+        made.ec("node", "approve", "n1")
+        yield made
+
+
+@pytest.fixture(scope="module")
+def new_shop(tmp_path_factory):
+    """A hub, and one device that is not approved yet."""
+    yield from open_shop(tmp_path_factory)
+
+
+def open_shop(tmp_path_factory):
     folder = tmp_path_factory.mktemp("shop")
     (folder / "registry").mkdir()
     with (
