@@ -27,6 +27,8 @@ CACHE_LABEL_PREFIX = "tutti.cache."
 """The prefix of the `Workload.prefer` labels that mark a volume as a cache; its source follows."""
 WRITTEN_FAILOVER_LABEL = "tutti.failover-written"
 """Marks a ``failover = "available"`` that a file has chosen against the default for its data."""
+PUBLIC_LABEL = "tutti.public"
+"""Marks a workload in which the file's ``public`` list overrules a detected credential."""
 LEAVE_DATA_LABEL_PREFIX = "tutti.leave-data."
 """The prefix of the workload and device labels that record ``--leave-data`` outside a drain."""
 COUNTED_RUNS_LABEL = "tutti.counted-runs"
@@ -89,7 +91,7 @@ def is_cache(workload: Workload, source: str) -> bool:
 def without_setting_marks(workload: Workload) -> Workload:
     """Return a workload without the labels that a manifest expresses by other keys."""
     caches = (f"{CACHE_LABEL_PREFIX}{each.source}" for each in workload.volumes)
-    return without_labels(workload, WRITTEN_FAILOVER_LABEL, *caches)
+    return without_labels(workload, WRITTEN_FAILOVER_LABEL, PUBLIC_LABEL, *caches)
 
 
 def with_leave_data(workload: Workload, nodes: Iterable[str]) -> Workload:

@@ -195,7 +195,13 @@ class Manifest:
     given: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)
     """Secret name → value, for secrets in a Compose file; empty for a TOML manifest."""
     optional_secrets: frozenset[str] = field(default=frozenset(), compare=False)
-    """The secrets in ``given`` that may be deployed as plain text if they cannot be encrypted."""
+    """The secrets in ``given`` that release 0.6.0 may have signed in plain text."""
+    public: tuple[str, ...] = field(default=(), compare=False)
+    """The variables, files, values and settings that hold no credential, despite their looks."""
+    exposed: tuple[str, ...] = field(default=(), compare=False)
+    """What seems to hold a credential and is not encrypted, as ``public`` would name it."""
+    closed_ports: tuple[tuple[str, str], ...] = field(default=(), compare=False)
+    """The workload and the mapping of each Compose port that internal networks keep closed."""
     swarm: Mapping[str, SwarmPlacement] = field(default_factory=dict, compare=False)
     """Workload name → its placement settings that come from a Swarm stack file."""
     reading: str = field(default="", compare=False)

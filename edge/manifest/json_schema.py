@@ -44,6 +44,9 @@ def manifest_schema() -> Schema:
         "sites": Field(WORKLOAD_FIELDS["sites"].schema, "The default `sites` of all workloads."),
         "together": Field(BOOLEAN, "Run all workloads on the same device. Default: false."),
         "secret": secret_table.SECRET_FIELD,
+        "public": Field(
+            list_of(TEXT), "The variables, files, values and settings that only look secret."
+        ),
         "values": Field(_values(), "The texts of @{KEY} placeholders: defaults and overrides."),
         "unresolved": Field(
             list_of(TEXT), "What `edgectl import` left for you to decide. It prevents a deploy."

@@ -3,6 +3,7 @@
 The size limit is checked before anything is parsed.
 """
 
+import posixpath
 import re
 from collections.abc import Mapping
 from dataclasses import replace
@@ -44,6 +45,7 @@ TOP_LEVEL_KEYS = {
     "together": "",
     "secret": "",
     "secrets": "write `secrets` in a workload, or [secret] for a value per site or device",
+    "public": "",
     "sites": "",
     "values": "",
     "unresolved": "",
@@ -136,6 +138,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
         together=is_together,
         file=place.source.file,
         values=texts,
+        public=tuple(map(posixpath.normpath, root.read_list("public", scalars.parse_text))),
         literal_placeholders=tuple(values.find_literal_placeholders(root.content, place)),
         notices=(*metrics.rule_warnings(templates), *backups.repository_warnings(templates)),
     )

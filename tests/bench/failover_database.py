@@ -25,6 +25,7 @@ SINGLE_PORT = 5433
 CREATE_TABLE = (shop_example.EXAMPLE / "app/migrations/001-sales.sql").read_text()
 SINGLE = f"""
 name = "single"
+public = ["PASSWORD"]
 
 [workload.postgres]
 image = "REGISTRY/soak/postgres:17"

@@ -17,6 +17,7 @@ COPY_TIME_MAX = 10.0
 """Seconds from the pause for a local copy to the time in its snapshot."""
 POSTGRES = f"""
 name = "shop"
+public = ["NAME.entrypoint"]
 secret.backup-password = {{ per = "site" }}
 
 [workload.NAME]

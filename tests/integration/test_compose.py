@@ -121,7 +121,8 @@ def test_excludes_a_service_that_needs_the_docker_socket(lab):
     assert "http://store:8086" in exec_in(lab, "charts/charts", source)
     assert exec_in(lab, "charts/charts", "wget -qO- http://store:8086") == "8086"
     assert wait(lambda: lab.fetch("n1", port=3000), "the charts") == "3000"
-    assert lab.run("n1", "curl -sS http://127.0.0.1:8086") == "8086"
+    # The store has only an internal network, so its port is closed on the device too.
+    assert lab.run("n1", "curl -sS -m 2 http://127.0.0.1:8086 || echo closed") == "closed"
     assert not lab.fetch("n1", port=8086)
 
 

@@ -79,7 +79,8 @@ def test_a_writable_web_site_never_starts_empty_because_it_looks_secret(fleet, p
     file = fleet.write(f"site{padding}", text)
     (file.parent / "conf/index.html").write_text("<p>")
     (file.parent / "conf/app.js").write_text('password = "hunter2"\n' + " " * padding)
-    assert "app.js" in fleet.site.edgectl("deploy", str(file), code=1).stderr
+    refusal = fleet.site.edgectl("deploy", str(file), code=1 if padding else 6).stderr
+    assert ("app.js" if padding else "node approve") in refusal
     fleet.write(file.parent.name, text + "x-edge: {public: [./conf]}")
     assert "app.js" not in str(fleet.site.rows("plan", str(file))["warnings"])
 

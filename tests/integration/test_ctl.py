@@ -507,7 +507,7 @@ def test_deploys_what_init_writes_without_naming_the_file(scenario, tmp_path):
     assert not any(folder.iterdir())
     run("init", f"{scenario.registry.name}/odd_db:1", home=tmp_path / "no-fleet")
     written = (folder / "tutti.toml").read_text()
-    assert tomllib.loads(written)["workload"]["odd-db"]["ports"] == ["8022:22", "8053:53/udp"]
+    assert tomllib.loads(written)["workload"]["odd-db"]["serves"] == [22, "53/udp"]
     (folder / "tutti.toml").unlink()
     run("init", f"{scenario.registry.name}/odd_db:1")
     assert (folder / "tutti.toml").read_text() == written

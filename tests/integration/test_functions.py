@@ -115,6 +115,7 @@ ports = ["8098:80"]
 """
 SIGNED = """
 name = "signed"
+public = ["KEY"]
 
 [workload.hook]
 image = "REGISTRY/mosquitto:1"

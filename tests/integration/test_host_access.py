@@ -273,6 +273,7 @@ def test_port_forward_works_and_restart_keeps_the_container(fleet):
 
 LEAKY = """
 name = "leaky"
+public = ["./redis.conf"]
 
 [workload.service]
 image = "REGISTRY/web:1"

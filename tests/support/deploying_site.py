@@ -1,6 +1,7 @@
 """A scripted site at which `edgectl deploy` finds every image, and waits for no device."""
 
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 
@@ -32,5 +33,5 @@ class AnyImage:
 @pytest.fixture
 def site(tmp_path, monkeypatch, capsysbinary):
     monkeypatch.setattr(ImageResolver, "open_lookup", lambda *_: closing(AnyImage()))
-    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: None)
+    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: SimpleNamespace(replicas=()))
     yield from scripted_site.open_site(tmp_path, monkeypatch, capsysbinary)

@@ -32,7 +32,7 @@ class Database(LoadedDatabase):
         text = f"""name = "{self.name}"
 [workload.{workload}]
 image = "REGISTRY/{postgres_image.NAME}"
-entrypoint = ["sh", "-c", "POSTGRES_PASSWORD={PASSWORD} exec /entrypoint"]
+entrypoint = ["sh", "-c", "POSTGRES_PASSWORD=$0 exec /entrypoint", "{PASSWORD}"]
 env = {{ RELEASE = "{release}" }}
 ports = ["{self.port}:5432"]
 volumes = ["data:{postgres_image.DATA}"]

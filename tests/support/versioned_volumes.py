@@ -11,6 +11,7 @@ ROLLOUT = '[rollout]\nhealthy_for = "5s"\nprogress_deadline = "1m"\n'
 PSQL = f"psql -o /dev/null postgresql://postgres:{PASSWORD}@db/postgres -c"
 SHOP = f"""name = "{{name}}"
 together = true
+public = ["db.entrypoint", "migrate.entrypoint", "app.entrypoint"]
 
 [workload.db]
 image = "REGISTRY/{postgres_image.NAME}"

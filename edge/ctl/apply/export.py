@@ -13,6 +13,7 @@ from msgspec import Struct
 from edge import backups, control_labels
 from edge.ctl.apply import mounted_files
 from edge.ctl.build import hub_images
+from edge.ctl.deploy.loading import signed_credentials
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.manifest import sections
@@ -50,6 +51,8 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
     files = dict[str, str]()
     if deployment.together:
         lines.append("together = true")
+    if public := signed_credentials.list_public_matches(deployment.workloads):
+        lines.append(f"public = {toml.format_value(public)}")
     containers = [*backups.with_helpers(deployment.workloads)]
     lines += toml.values_lines(_values(containers, deployment.rollout))
     per = {k: {"per": v} for each in containers for k, v in each.secrets_per.items()}

@@ -137,6 +137,16 @@ def may_be_credential(name: str, value: str) -> bool:
     return _KEYWORD.search(words) is not None
 
 
+def is_secret_variable(name: str, value: str) -> bool:
+    """Return whether a variable that nothing would encrypt holds a credential.
+
+    A false match refuses a deploy, so ``TOKEN_URL`` and a reference such as ``${TOKEN}`` count only
+    if they contain a login.
+    """
+    is_literal = not (name.upper().endswith("_URL") or _PLACEHOLDER.match(value))
+    return (is_literal and is_credential(name, value)) or contains_credential(value)
+
+
 def looks_generated(value: str) -> bool:
     """Return whether a secret's value is unlikely to occur in a name or a path by chance."""
     return not value.startswith(("/", ".")) and _GENERATED.search(value) is not None
@@ -163,6 +173,12 @@ def is_secret_file(text: str, paths: Sequence[str], known: Collection[str]) -> b
     if "\0" in text:  # the patterns would match binary data by chance
         return "PRIVATE KEY" in text
     return contains_credential(text, paths)
+
+
+def is_secret_config(text: str, paths: Sequence[str], known: Collection[str]) -> bool:
+    """Like `is_secret_file`, but a small script that sets a password in SQL counts too."""
+    is_small_script = len(text) <= FILE_MAX and paths[0].endswith((".sql", ".sh"))
+    return is_secret_file(text, paths, known) or (is_small_script and contains_sql_password(text))
 
 
 def contains_sql_password(text: str) -> bool:

@@ -1,4 +1,4 @@
-"""Finds secret values in a Compose project, and warns of those that cannot be encrypted there."""
+"""Finds secret values in a Compose project, and reports those that cannot be encrypted there."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -8,7 +8,13 @@ from edge.ctl.compose.document.nodes import (
     MAX_COPIED_YAML_NODES,
     YamlCursor,
 )
-from edge.ctl.compose.models import ComposeProject, Translation, WarningNotice, build_workload_table
+from edge.ctl.compose.models import (
+    ComposeProject,
+    ExposedCredential,
+    Translation,
+    WarningNotice,
+    build_workload_table,
+)
 from edge.ctl.compose.service import environment
 from edge.manifest import user_texts
 from edge.manifest.fields import format_path
@@ -57,19 +63,39 @@ def interpolated_secrets(
     }
 
 
-def setting_warnings(
-    outcomes: Sequence[Translation], known: KnownSecrets, project: ComposeProject
+def check_settings(
+    workload: str, outcomes: Sequence[Translation], known: KnownSecrets, project: ComposeProject
 ) -> Iterator[WarningNotice]:
-    """Warn of each command, address and other setting of a service that contains a credential."""
+    """Report each command, address and other setting of a service that contains a credential.
+
+    A password that is also a public word, such as ``postgres``, occurs in commands by chance, and
+    no edit of the command would hide it. It causes only a warning.
+    """
     table, origins = build_workload_table(outcomes)
+    public = " ".join((*project.secret_rules.public_words, *_public_texts(table)))
+    private = {value: name for value, name in known.items() if value not in public}
     for item in user_texts.find_user_texts(table):
-        if item.kind not in ADVICE:
+        entry = f"{workload}.{format_path(item.path)}"
+        if item.kind not in ADVICE or entry in project.secret_rules.public:
             continue
         paths = (item.path[:length] for length in range(len(item.path), 0, -1))
         origin = next(origins[path] for path in paths if path in origins)
         if shown := _describe_credentials(item, origin, known, project):
             problem = f"the service's {format_path(item.path)} shows {shown} to the whole fleet"
-            yield WarningNotice(f"{problem}; {ADVICE[item.kind]}", origin)
+            text = f"{problem}; {ADVICE[item.kind]}"
+            is_exposed = _describe_credentials(item, origin, private, project)
+            yield (
+                ExposedCredential(text, origin, entry)
+                if is_exposed
+                else WarningNotice(text, origin)
+            )
+
+
+def _public_texts(table: Mapping[str, object]) -> Iterator[str]:
+    """Yield the name of a service's image, and its variables that are not encrypted."""
+    for item in user_texts.find_user_texts(table):
+        if item.path == ("image",) or item.kind == "variable":
+            yield item.text
 
 
 def _describe_credentials(
@@ -102,8 +128,8 @@ def find_values(project: ComposeProject) -> list[tuple[str, YamlCursor]]:
     return [(str(at.path[-1]), at) for at in nodes if at.is_scalar]
 
 
-def check_values(known: KnownSecrets, project: ComposeProject) -> None:
-    """Warn once of each key of ``values`` that holds a credential."""
+def check_values(known: KnownSecrets, project: ComposeProject) -> Iterator[ExposedCredential]:
+    """Report each key of ``values`` that holds a credential, once."""
     reported = set(project.secret_rules.public)
     for key, at in find_values(project):
         text = at.text()
@@ -111,5 +137,5 @@ def check_values(known: KnownSecrets, project: ComposeProject) -> None:
             continue
         if credentials.is_credential(key, text) or contains_secret(text, at, known, project):
             reported.add(key)
-            advice = f"use a secret with `per`, or list {key} under `public`"
-            project.sources.warn(at.error(f"{key} looks secret, but is not encrypted; {advice}"))
+            problem = f"the value {key} looks secret, but is not encrypted"
+            yield ExposedCredential(f"{problem}; use a secret with `per`", at, key)

@@ -9,7 +9,7 @@ KEY = "x-edge"
 EVERY_KEY = "every"
 """At the top, it is the default of all services."""
 CONVERTER_KEYS = (compatibility_mode.KEY, secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY)
-"""The keys that control the conversion. Only the mappings under ``secret`` reach the manifest."""
+"""The keys that control the conversion. Of ``secret``, only the mappings reach the manifest."""
 
 
 def read_manifest_keys(top: YamlCursor) -> dict[str, object]:
@@ -19,6 +19,8 @@ def read_manifest_keys(top: YamlCursor) -> dict[str, object]:
         for key, each in top.get_or_empty(KEY).mapping_entries().items()
         if key not in {*CONVERTER_KEYS, EVERY_KEY}
     }
+    if public := secret_rules.read_list(top, secret_rules.PUBLIC_KEY):
+        table[secret_rules.PUBLIC_KEY] = list(public)
     if secrets := secret_declarations(top):
         table["secret"] = {name: each.to_python() for name, each in secrets.items()}
     return table

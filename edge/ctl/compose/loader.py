@@ -204,6 +204,8 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
         ),
         given=given,
         optional_secrets=optional,
+        exposed=result.exposed,
+        closed_ports=result.closed_ports,
     )
 
 

@@ -91,6 +91,19 @@ class WarningNotice(Notice, frozen=True):
     """A notice about a likely mistake or a risk, which every deploy prints."""
 
 
+class ExposedCredential(WarningNotice, frozen=True):
+    """A notice of a credential that cannot be encrypted, which refuses a new revision."""
+
+    entry: str
+    """The entry of ``public`` that overrules the match."""
+
+
+class ClosedPort(Notice, frozen=True):
+    """A notice of an entry of ``ports`` that is not published, because the service is internal."""
+
+    mapping: str
+
+
 class SecretHint(Notice, frozen=True):
     """A notice on how to set an external secret, which the fleet may already have."""
 
@@ -104,7 +117,7 @@ class SecretSource(msgspec.Struct, frozen=True, kw_only=True):
     text: str = ""
     at: YamlCursor
     is_optional: bool = False
-    """Whether the value may fall back to plain text if a device cannot receive it encrypted."""
+    """Whether release 0.6.0 signed the value in plain text for a device without an approval."""
 
 
 class InlineConfig(msgspec.Struct, frozen=True):

@@ -48,7 +48,7 @@ def choose_new_secrets(
 def _needing_approved_devices(parsed: Manifest) -> set[str]:
     """Return the workloads that already have secrets, and so need approved devices anyway."""
     workloads = [each.template for each in parsed.workloads]
-    names = {each.name for each in workloads if each.all_secrets.keys() - parsed.optional_secrets}
+    names = {each.name for each in workloads if each.all_secrets}
     return {each.name for each in workloads} if names and parsed.together else names
 
 

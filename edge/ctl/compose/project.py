@@ -25,8 +25,10 @@ from edge.ctl.compose import (
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.merged_project import ConversionRequest
 from edge.ctl.compose.models import (
+    ClosedPort,
     ComposeProject,
     ComposeService,
+    ExposedCredential,
     InlineConfig,
     ManifestField,
     ProjectFiles,
@@ -110,6 +112,10 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     secret_hints: tuple[str, ...] = ()
     """Those of `notices` that come from a `SecretHint`."""
     scripts: tuple[PlainWordScript, ...] = ()
+    exposed: tuple[str, ...] = ()
+    """The entries of ``public`` that would overrule each `ExposedCredential`."""
+    closed_ports: tuple[tuple[str, str], ...] = ()
+    """The workload and the mapping of each `ClosedPort`."""
 
     def map_error_to_compose_line(self, error: ManifestError) -> ManifestError:
         """Return a manifest error with its position changed to the Compose file."""
@@ -280,6 +286,8 @@ def _convert_services(
         secret_hints=diagnostics.format_notices(e for e in tagged if isinstance(e[1], SecretHint)),
         reading_differences=diagnostics.format_reading_differences(tagged),
         scripts=tuple(item for _, item in tagged if isinstance(item, PlainWordScript)),
+        exposed=tuple(sorted({e.entry for _, e in tagged if isinstance(e, ExposedCredential)})),
+        closed_ports=tuple((name, e.mapping) for name, e in tagged if isinstance(e, ClosedPort)),
         files=_inline_files([item for _, item in tagged]),
     )
 

@@ -1,8 +1,7 @@
 """Turns Compose variables and mounted files that hold credentials into encrypted secrets.
 
 This runs after translation; a guess rejects no file. A value that cannot become a secret without
-changing what the program sees stays in the manifest, with a warning. These secrets are optional:
-`edge.ctl.deploy.fitting.plaintext` reverts them to plain text for devices that cannot receive them.
+changing what the program sees is an `ExposedCredential`, for which a new revision is refused.
 """
 
 import posixpath
@@ -17,6 +16,7 @@ from edge.ctl.compose import credentials, exposure, mounted_files, placeholders
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
     ComposeProject,
+    ExposedCredential,
     FolderMount,
     InlineConfig,
     ManifestField,
@@ -28,6 +28,7 @@ from edge.ctl.compose.models import (
     manifest_fields,
 )
 from edge.ctl.compose.script_types import PlainWordScript
+from edge.ctl.compose.secret_rules import PLAINTEXT_RISK
 from edge.ctl.compose.service import passwords, syntax
 from edge.errors import ManifestError
 from edge.manifest import user_texts, workloads
@@ -44,7 +45,6 @@ SECRETS_PATHS = (("secrets",), ("backup", "secrets"))
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`
 MAX_SECRET_NAME_CHARS = 58
 """The maximum length of a secret's name, leaving room for a numeric suffix."""
-PLAINTEXT_RISK = "readable by every operator and in the hub's backups"
 NO_UNDO_RISK = "an edit is deployed as a secret rotation, which `rollout undo` does not revert"
 
 
@@ -103,7 +103,6 @@ def move_credentials_to_secrets(
     names = {str(each.path[-1]) for each in fields if each.path[:-1] in SECRETS_PATHS}
     names |= {str(each.value) for each in fields if each.path == ("backup", "password_secret")}
     _check_listed_entries(fields, project)
-    exposure.check_values(known, project)
     verdicts: dict[tuple[str, str], bool] = {}  # several services may mount one large folder
     plain_files: dict[str, list[PlaintextEntry]] = {}
     for entry in entries:
@@ -119,17 +118,17 @@ def move_credentials_to_secrets(
         if verdicts[key]:
             name = _secret_name(entry, names)
             names.add(name)
-            result[entry.workload] = _seal_or_warn(own, entry, name, project)
+            result[entry.workload] = _seal_or_report(own, entry, name, project)
         elif entry.is_file:
             plain_files.setdefault(entry.workload, []).append(entry)
         elif credentials.may_be_credential(entry.target, entry.text):
             advice = "if the value is secret, list it under `secret` in the top-level `x-edge`"
             notice = f"{entry.target} stays {PLAINTEXT_RISK}; {advice}"
             own.append(WarningNotice(notice, entry.field.at))
-    for own in result.values():
-        own += [*exposure.setting_warnings(own, known, project)]
-    for workload, files in plain_files.items():
-        result[workload] += _possible_keys(files)
+    value_notices = exposure.check_values(known, project)  # an iterator: only one service gets them
+    for workload, own in result.items():
+        own.extend([*exposure.check_settings(workload, own, known, project), *value_notices])
+        own.extend(_possible_keys(plain_files.get(workload, ())))
     return result
 
 
@@ -178,7 +177,8 @@ def _check_listed_entries(fields: Sequence[ManifestField], project: ComposeProje
     mounted = (each for each in fields if user_texts.text_kind(each.path) == "file")
     sources = [posixpath.normpath(str(each.value)) for each in mounted]
     for name, at in {**rules.public, **rules.secret}.items():
-        if name in names or _is_mounted(name, sources, project):
+        is_setting = name in rules.public and name.partition(".")[0] in project.workloads.values()
+        if name in names or (is_setting and "." in name) or _is_mounted(name, sources, project):
             continue
         problem = f"{name} is no variable, mounted file or mounted folder of a deployed service"
         error = at.error(f"{problem}: correct or remove this entry")
@@ -292,12 +292,9 @@ def _holds_credential(
     if entry.source in project.secret_rules.encrypted_scripts:
         return True
     text = entry.content.content.decode(errors="replace") if entry.content else entry.text
-    is_small_script = len(text) <= FILE_MAX and entry.target.endswith((".sql", ".sh"))
     values = project.secret_rules.searched_values(known)
-    return (
-        credentials.is_secret_file(text, (entry.target, entry.file), values)
-        or bool(exposure.interpolated_secrets(text, entry.origin, known, project))
-        or (is_small_script and credentials.contains_sql_password(text))
+    return credentials.is_secret_config(text, (entry.target, entry.file), values) or bool(
+        exposure.interpolated_secrets(text, entry.origin, known, project)
     )
 
 
@@ -318,16 +315,15 @@ def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
     return next(name for name in numbered if name not in used)
 
 
-def _seal_or_warn(
+def _seal_or_report(
     outcomes: list[Translation], entry: PlaintextEntry, name: str, project: ComposeProject
 ) -> list[Translation]:
-    """Turn one variable or file of a workload into a secret, or add a warning if impossible."""
+    """Turn one variable or file of a workload into a secret, or report why it cannot be one."""
     at = entry.field.at
     path = entry.field.path
     target = entry.target if entry.is_file else f"${entry.target}"
     others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
     is_listed = _is_listed_as_secret(entry, project)
-    # A backup needs an approved device anyway, for its password.
     is_optional = not (is_listed or entry.is_for_backup or (entry.content and entry.content.data))
     source = SecretSource(name=name, text=entry.text, at=at, is_optional=is_optional)
     if entry.file:
@@ -347,8 +343,11 @@ def _seal_or_warn(
         return [*sealed, Notice(f"{notice}: {NO_UNDO_RISK}", at)] if entry.is_file else sealed
     if entry.archive:
         return _without_folder(outcomes, entry.archive, f"{entry.file} looks secret: {obstacle}")
-    warning = f"{entry.target} looks secret but stays {PLAINTEXT_RISK}: {obstacle}"
-    return [*outcomes, WarningNotice(warning, at)]
+    name = entry.source if entry.is_file else entry.target
+    if entry.file:
+        name = project.secret_rules.format_entry(entry.file)
+    warning = f"{entry.target} looks secret, but cannot be encrypted: {obstacle}"
+    return [*outcomes, ExposedCredential(warning, at, name)]
 
 
 def _without_folder(
@@ -373,8 +372,7 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
     if entry.content and len(entry.content.content) > FILE_MAX:
         return f"a secret has at most {FILE_MAX} bytes; separate the credential and {as_file}"
     if not entry.is_file and not passwords.is_shell_variable_name(entry.target):
-        rule = "the name of a secret variable may contain only letters, digits and _"
-        return f"{rule}; use such a name if the program accepts one, or {as_file}"
+        return passwords.VARIABLE_NAME_ADVICE
     if not entry.is_file and entry.text.endswith("\n"):
         return f"a secret variable cannot end in a newline; remove the newline, or {as_file}"
     paths = {each.path for each in manifest_fields(outcomes)}

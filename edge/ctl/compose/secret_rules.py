@@ -12,6 +12,7 @@ from edge.ctl.compose.document.nodes import YamlCursor
 
 PUBLIC_KEY = "public"
 SECRET_KEY = "secret"  # noqa: S105
+PLAINTEXT_RISK = "readable by every operator and in the hub's backups"
 
 
 class SecretRules(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,16 +35,20 @@ class SecretRules(msgspec.Struct, frozen=True, kw_only=True):
         """Return the same for a local file. The most specific entry decides."""
         if not (self.public or self.secret):
             return None
-        verdicts = map(self.is_secret_name, _with_parents(self._relative(path)))
+        verdicts = map(self.is_secret_name, with_parents(self._relative(path)))
         return next((each for each in verdicts if each is not None), None)
 
     def searched_values(self, values: Iterable[str]) -> list[str]:
         """Return the secret values whose occurrence makes a file secret."""
         return [each for each in values if each and each not in self.public_words]
 
+    def format_entry(self, path: str) -> str:
+        """Return how the lists name a local file or folder."""
+        return f"./{self._relative(path)}"
+
     def format_public_advice(self, path: str) -> str:
         """Return how to declare a local file or folder public."""
-        entry = msgspec.json.encode(f"./{self._relative(path)}").decode()
+        entry = msgspec.json.encode(self.format_entry(path)).decode()
         line = f"x-edge: {{ {PUBLIC_KEY}: [{entry}] }}"
         return f"if it holds no credentials, write `{line}` at the top of the Compose file"
 
@@ -53,14 +58,14 @@ class SecretRules(msgspec.Struct, frozen=True, kw_only=True):
 
 def read_rules(top: YamlCursor, folder: str, names: Collection[str]) -> SecretRules:
     """Read the lists; ``names`` are those of the project and its services."""
-    public = _read_list(top, PUBLIC_KEY)
-    secret = _read_list(top, SECRET_KEY)
+    public = read_list(top, PUBLIC_KEY)
+    secret = read_list(top, SECRET_KEY)
     for name in sorted(public.keys() & secret.keys()):
         raise secret[name].error(f"{name} is also listed as public: remove one of the entries")
     return SecretRules(folder=folder, public=public, secret=secret, public_words=frozenset(names))
 
 
-def _read_list(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
+def read_list(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
     entries = {}
     at = top.get_or_empty("x-edge", key)
     listed = (at,) if at.is_map else at.as_list()
@@ -75,8 +80,9 @@ def _read_list(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
     return entries
 
 
-def _with_parents(path: str) -> Iterator[str]:
-    while path:
+def with_parents(path: str) -> Iterator[str]:
+    """Yield the entries that cover a relative path, the most specific first."""
+    while path.strip("/"):
         yield path
         path = posixpath.dirname(path)
     yield "."

@@ -135,7 +135,7 @@ def choose_seeds(
 
 
 def signed_bytes_max(bare: Manifest) -> int:
-    """Return the room for seeded workloads, even if all optional secrets become plain text."""
+    """Return the room for seeded workloads; it is that of release 0.6.0, whose seeds must stay."""
     used = len(msgspec.json.encode([bare.given[name] for name in bare.optional_secrets]))
     return PAYLOAD_MAX - used - RESERVED_BYTES - RESERVED_BYTES_PER_WORKLOAD * len(bare.workloads)
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge.ctl.compose import privileges
 from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
-from edge.ctl.deploy.fitting import changed_defaults, failover_modes, host_labels, steps
+from edge.ctl.deploy.fitting import changed_defaults, failover_modes, host_labels, plaintext, steps
 from edge.ctl.deploy.loading.images import ManifestImages
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
 from edge.ctl.deploy.planning import planner, secret_changes, site_exceptions
@@ -128,6 +128,9 @@ def prepare_deploy(
         draft.before, planned.failover.inputs, planned.current_nodes
     )
     problem = leader_problem or _reused_name_problem(fleet, draft)
+    if not problem and is_manifest:
+        replicas = (row for row in fleet.snapshot.replicas() if row.deployment == request.name)
+        problem = plaintext.find_problem(request, draft.secret_changes, replicas)
     if not problem and request.has_implied_name:
         problem = project_names.other_project_problem(draft.running, draft.deployment)
     if not problem and is_manifest:

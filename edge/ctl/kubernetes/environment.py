@@ -6,6 +6,8 @@ import re
 from msgspec import Struct
 
 from edge import substitution
+from edge.ctl.compose import credentials
+from edge.ctl.compose.service import passwords
 from edge.ctl.kubernetes import secrets
 from edge.ctl.kubernetes.data_objects import REDACTED, DataEntry, SecretKey
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft, ScannedText, WorkloadDraft
@@ -217,14 +219,22 @@ def _resource_field(pod: PodDraft, workload: WorkloadDraft, reference: ObjectFie
     return str(math.ceil(at.quantity() / (reference["divisor"].quantity() or 1)))
 
 
+def _secret_reason(deployment: DeploymentDraft, name: str, text: str) -> str:
+    """Return why a variable that comes from no Secret is encrypted, or ""."""
+    if deployment.data.has_password(text):
+        return "repeats a Secret"
+    can_encrypt = passwords.is_shell_variable_name(name) and NODE_NAME not in text
+    return "looks secret" if can_encrypt and credentials.is_secret_variable(name, text) else ""
+
+
 def _add_variable(
     deployment: DeploymentDraft, workload: WorkloadDraft, name: str, variable: _Variable
 ) -> None:
     secret = variable.secret
-    if secret is None and deployment.data.has_password(variable.text):
+    if secret is None and (why := _secret_reason(deployment, name, variable.text)):
         key = SecretKey("Variable", workload.name, name)
         secret = key, DataEntry(variable.text.encode(errors="replace"), variable.at)
-        deployment.report.note(f"{name} of {workload.name} repeats a Secret, so it is a secret too")
+        deployment.report.note(f"{name} of {workload.name} {why}, so it is a secret")
     if secret is None:
         text = substitution.escape_placeholders(variable.text).replace(NODE_NAME, "@{node}")
         workload.set_entry("env", name, text, variable.at)

@@ -1,17 +1,18 @@
-"""Warns of the credentials that an imported manifest has in plain text."""
+"""Reports the credentials that an imported manifest has in plain text."""
 
 from collections import defaultdict
 
 from edge.ctl.compose import credentials
 from edge.ctl.kubernetes.drafts import DeploymentDraft, WorkloadDraft
+from edge.ctl.output import toml
 from edge.manifest import user_texts
 from edge.manifest.fields import format_path
 from edge.manifest.user_texts import UserText
 from edge.util.text_utils import join_truncated
 
 
-def warn_of_credentials(deployment: DeploymentDraft, workload: WorkloadDraft) -> None:
-    """Warn of each setting of a workload that may contain a password in plain text.
+def report_credentials(deployment: DeploymentDraft, workload: WorkloadDraft) -> None:
+    """Add an unresolved item for each setting with a credential that no secret can replace.
 
     `projections` checks the mounted files.
     """
@@ -22,18 +23,18 @@ def warn_of_credentials(deployment: DeploymentDraft, workload: WorkloadDraft) ->
     for key, items in exposed.items():
         path = items[0].path
         origin = workload.origins.get(path) or workload.origins.get((key,)) or workload.container
-        names = (str(e.path[-1]) if e.kind == "variable" else format_path(e.path) for e in items)
+        names = [
+            str(e.path[-1]) if e.kind == "variable" else f"{workload.name}.{format_path(e.path)}"
+            for e in items
+        ]
         problem = f"{workload.name} may have a password in {join_truncated(names)}"
-        advice = f"`{key}` is not encrypted, so use `secrets`"
-        deployment.report.warn(f"{origin.location}: {problem}; {advice}")
+        advice = f"move it to `secrets`, or add `public = {toml.format_value(names)}` at the top"
+        deployment.report.unresolved(origin, f"{problem}, which is not encrypted: {advice}")
 
 
 def _looks_secret(item: UserText) -> bool:
     if item.kind in {"file", "setting"}:
         return False
-    name = str(item.path[-1])
-    # TOKEN_URL is an address, and `${…}` has its own warning.
-    is_named = item.kind == "variable" and not name.upper().endswith("_URL")
-    if is_named and "${" not in item.text and credentials.is_credential(name, item.text):
-        return True
+    if item.kind == "variable":
+        return credentials.is_secret_variable(str(item.path[-1]), item.text)
     return credentials.contains_credential(item.text)

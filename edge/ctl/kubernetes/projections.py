@@ -109,7 +109,7 @@ class ProjectionTranslator:
                 missing.append(f"key {key} of {kind} {name}" if data else f"{kind} {name}")
                 continue
             entry = entry or DataEntry(None, reference)
-            is_secret = self._is_secret(kind, entry)
+            is_secret = self._is_secret(kind, path or key, entry)
             yield (
                 path or key,
                 _ProjectedFile(SecretKey(kind, name, key), entry, file_mode, is_secret),
@@ -126,12 +126,14 @@ class ProjectionTranslator:
         if has_all_keys and not entries:
             self._report.ignore(f"the empty {kind} {name}")
 
-    def _is_secret(self, kind: str, entry: DataEntry) -> bool:
+    def _is_secret(self, kind: str, path: str, entry: DataEntry) -> bool:
         if entry.value is None:
             return True
         if kind == "Secret":
             return bool(entry.value)  # a secret cannot be empty
-        return self._deployment.data.has_password(entry.value.decode(errors="replace"))
+        text = entry.value.decode(errors="replace")
+        looks_secret = bool(text) and credentials.is_secret_config(text, (path,), ())
+        return looks_secret or self._deployment.data.has_password(text)
 
     def _folder_for(self, files: dict[str, _ProjectedFile]) -> str:
         plain = {path: file for path, file in files.items() if not file.is_secret}
@@ -150,9 +152,8 @@ class ProjectionTranslator:
         self._deployment.files[path] = MountedFile(content, _is_executable(file))
         text = content.decode(errors="replace")
         self._deployment.texts.append(ScannedText(workload=workload, text=text, at=file.entry.at))
-        is_secret = text and credentials.is_secret_file(text, (path,), ())
         words = credentials.select_plain_words(credentials.find_script_keys(text, (path,)), text)
-        if is_secret or words or credentials.contains_sql_password(text):
+        if words or credentials.contains_sql_password(text):
             problem = f"{path} may contain a password; `mounts` are not encrypted, so use `secrets`"
             self._report.warn(f"{file.entry.at.location}: {problem}")
 
@@ -162,7 +163,7 @@ class ProjectionTranslator:
         key = replace(file.key, is_readable=is_readable)
         secrets.add_secret(self._deployment, mount.workload, key, file.entry, target)
         if key.kind == "ConfigMap" and file.entry.value:
-            self._report.note(f"{key.key} of {key.owner} repeats a Secret, so it is a secret too")
+            self._report.note(f"{key.key} of {key.owner} looks secret, so it is a secret")
         if is_readable:
             return
         group = mount.pod.spec["securityContext"]["fsGroup"]

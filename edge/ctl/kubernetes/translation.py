@@ -95,7 +95,7 @@ def _translate_objects(deployment: DeploymentDraft) -> None:
     addresses.check_addresses(deployment, targets)
     access.check_access(deployment)
     for workload in deployment.workloads:
-        plain_texts.warn_of_credentials(deployment, workload)
+        plain_texts.report_credentials(deployment, workload)
     classification.classify_remainder(deployment)
 
 

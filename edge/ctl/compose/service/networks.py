@@ -36,9 +36,6 @@ def translate_networks(service: ComposeService) -> Iterator[Translation]:
         yield ManifestField.list_item("networks", name, at)
     if all(_text(declared.get(key), "internal").lower() in TRUE_WORDS for key in joined):
         yield ManifestField(("internal",), value=True, at=service.at)
-        if published := service.fields.get("ports"):
-            text = "Docker publishes no ports of a service that is only on internal networks"
-            yield WarningNotice(f"{text}, but Tutti does; remove `ports` to close them", published)
     for key, at in joined.items():
         yield from _network_notices(service, key, at)
 

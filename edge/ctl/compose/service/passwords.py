@@ -17,6 +17,10 @@ _HARMLESS_SUFFIX = re.compile(r"(?i)_(?:FILE|PATH|DIR|URL|ID|NAME|USER|LENGTH|EX
 _SWITCH = re.compile(r"(?i)|true|false|yes|no|on|off|none|\d{1,3}")
 _LOGIN = re.compile(r"://[^/@:\s]*:[^/@\s]+@")
 _SHELL = re.compile(r"[A-Za-z_][A-Za-z0-9_]*", re.ASCII)
+VARIABLE_NAME_ADVICE = (
+    "the name of a secret variable may contain only letters, digits and _; use such a name if the "
+    "program accepts one, or pass the value as a file under `secrets`"
+)
 
 
 def is_secret_env_variable(name: str, text: str) -> bool:

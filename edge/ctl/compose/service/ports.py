@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
+    ClosedPort,
     ComposeService,
     ManifestField,
     Notice,
@@ -153,9 +154,31 @@ def assign_host_ports(
     mappings = (each.value for each in fields if isinstance(each.value, PortMapping))
     taken = {n for each in mappings for n in range(each.host, each.host + each.count)}
     return {
-        workload: [*_with_host_ports(own, f"{project}/{workload}", taken)]
+        workload: _close_internal_ports([*_with_host_ports(own, f"{project}/{workload}", taken)])
         for workload, own in outcomes.items()
     }
+
+
+def _close_internal_ports(outcomes: list[Translation]) -> list[Translation]:
+    """Publish no ``ports`` of a service that has only internal networks, as Docker does not."""
+    fields = [*manifest_fields(outcomes)]
+    own = [each for each in fields if "x-edge" not in each.at.path]
+    if not any(each.path == ("internal",) for each in own):
+        return outcomes
+    published = [each for each in own if each.path[0] == "ports"]
+    if not published:
+        return outcomes
+    dropped = {id(each.at) for each in fields if each.path == ("publish",)}
+    dropped |= {id(each.at) for each in published}
+    kept = [
+        each
+        for each in outcomes
+        if not (isinstance(each, Notice) and id(each.at) in dropped)
+        and not (isinstance(each, ManifestField) and each.path[0] in {"ports", "publish"})
+    ]
+    why = "because the service has only internal networks; to publish it, add another network"
+    closed = (ClosedPort(f"port {e.value} is closed, {why}", e.at, str(e.value)) for e in published)
+    return [*kept, *closed]
 
 
 def _with_host_ports(

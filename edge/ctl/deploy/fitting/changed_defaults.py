@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import Struct
 
-from edge.ctl.deploy.fitting import failover_modes
+from edge.ctl.deploy.fitting import failover_modes, internal_ports, plaintext
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.documents import Deployment
 
@@ -23,6 +23,10 @@ class ChangedDefault(Struct, frozen=True, kw_only=True):
 
 
 CHANGED_DEFAULTS: tuple[ChangedDefault, ...] = (
+    ChangedDefault(restore=plaintext.restore_plaintext, describe=plaintext.describe_plaintext),
+    ChangedDefault(
+        restore=internal_ports.restore_ports, describe=internal_ports.describe_open_ports
+    ),
     ChangedDefault(
         restore=failover_modes.restore_old_modes, describe=failover_modes.describe_pending_modes
     ),

@@ -15,6 +15,7 @@ from edge.ctl.deploy.fitting import (
     empty_volumes,
     failover_modes,
     kept_volumes,
+    plaintext,
     running_values,
     swarm_fitting,
 )
@@ -24,9 +25,8 @@ from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, StepRes
 from edge.ctl.deploy.revisions import unverified
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.secrets import eligibility, scope_change
+from edge.ctl.secrets import scope_change
 from edge.names import workload_of
-from edge.secrets.secret_files import SECRET_FILES_FEATURE
 
 FLEET_ID_LENGTH = 12
 
@@ -112,52 +112,11 @@ def check_running_values(request: DeployRequest, fleet: Fleet) -> StepResult:
     return request, ()
 
 
-def fall_back_to_plaintext(request: DeployRequest, fleet: Fleet) -> StepResult:
-    """Send auto-detected secrets as plain text where encryption is impossible."""
-    if not request.optional_secrets:
-        return request, ()
-    from edge.ctl.deploy.fitting import plaintext  # only for some Compose files
-
-    rows = request.expected_status(fleet.snapshot)
-    before = fleet.snapshot.deployments().get(request.name)
-    scope = scope_change.target_scope_name(fleet, request.name)
-    # The plan of a first deploy assumes approval, as it does for all other secrets.
-    can_approve = fleet.ui.is_interactive() or (request.is_dry and before is None)
-    devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
-    approved = {
-        name
-        for name, device in devices.members.items()
-        if devices.denial_reason(device, scope) is None
-        and (can_approve or not devices.needs_approval(device, scope))
-    }
-    targets = plaintext.SecretSupport(
-        nodes=devices.placement.nodes,
-        current=devices.placement.current,
-        outdated=frozenset(r.name for r in rows.nodes if SECRET_FILES_FEATURE not in r.features),
-        unapproved=frozenset(row.name for row in rows.nodes) - approved,
-    )
-    sealed = plaintext.DeployContent(
-        name=request.name,
-        workloads=request.workloads,
-        together=request.together,
-        given=request.given,
-        optional_secrets=request.optional_secrets,
-        local_folders=request.local_folders,
-    )
-    chosen, warnings = plaintext.fall_back_to_plaintext_secrets(sealed, before, targets)
-    request = replace(request, workloads=chosen.workloads, local_folders=chosen.local_folders)
-    return request, [DeployNotice(each) for each in warnings]
-
-
-def warn_of_exposed_backup_logins(request: DeployRequest, fleet: Fleet) -> StepResult:
-    """Warn if a backup's secret replaces a variable or file that was deployed in plain text."""
-    has_backup = any(each.backup for each in request.workloads)
-    before = fleet.snapshot.deployment(request.name) if has_backup else None
-    if before is None:
-        return request, ()
-    from edge.ctl.deploy.fitting import plaintext  # most deployments have no backup
-
-    warnings = plaintext.exposed_backup_warnings(request.workloads, before)
+def warn_of_exposed_secrets(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Warn if a secret replaces a variable or file that was deployed in plain text."""
+    has_secrets = any(each.all_secrets for each in request.workloads)
+    before = fleet.snapshot.deployment(request.name) if has_secrets else None
+    warnings = plaintext.exposure_warnings(request.workloads, before) if before else ()
     return request, [DeployNotice(each) for each in warnings]
 
 
@@ -190,8 +149,7 @@ STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     check_running_values,
     old_machines.drop_large_folders,  # the downgrade cannot convert them
     old_machines.downgrade_workloads,
-    fall_back_to_plaintext,  # for the secrets that the downgrade has left
-    warn_of_exposed_backup_logins,
+    warn_of_exposed_secrets,
     record_reading,  # the mark depends on the final workloads
     job_timeouts.keep_job_timeouts,  # compares the marked workloads with the deployed ones
     choose_failover_modes,  # later, because a deployed revision may have the parser's modes

@@ -11,7 +11,7 @@ import msgspec
 
 from edge import envelope, manifest
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
-from edge.ctl.deploy.loading import kubernetes
+from edge.ctl.deploy.loading import kubernetes, signed_credentials
 from edge.ctl.deploy.loading.project_folder import (
     FILE_TOO_LARGE_MESSAGE,
     MAX_PROJECT_FILE_BYTES,
@@ -46,6 +46,7 @@ def load_manifest(
     text, file = _text(path)
     with _explain_kubernetes(text, file):
         parsed = values.with_placeholder_warnings(_parse(text, file, options, on_read))
+    parsed = signed_credentials.mark_public_matches(parsed)
     return builds.with_build_flags(parsed, no_cache=options.no_cache, pull=options.pull)
 
 
@@ -63,10 +64,11 @@ def _parse(text: str, file: str, options: ComposeOptions, on_read: PathCallback 
         parsed = manifest.bound(parsed, options.node, text)
     project = ProjectFolder(file, on_read=on_read)
     room = envelope.PAYLOAD_MAX - SIGNING_BYTES_PER_WORKLOAD * len(parsed.workloads)
-    parsed = manifest.with_files(manifest.with_mounts(parsed, project.read_mount), project.read)
-    parsed = folder_archives.archive_large_folders(parsed, "mounts", room)
-    parsed = manifest.with_seeds(parsed, project.read_folder)
-    return folder_archives.archive_large_folders(parsed, "seeds", room)
+    mounted = manifest.with_files(manifest.with_mounts(parsed, project.read_mount), project.read)
+    parsed = folder_archives.archive_large_folders(mounted, "mounts", room)
+    seeded = manifest.with_seeds(parsed, project.read_folder)
+    parsed = folder_archives.archive_large_folders(seeded, "seeds", room)
+    return signed_credentials.check_manifest(mounted, seeded, parsed)
 
 
 def convert_compose(path: Path, options: ComposeOptions) -> "ConversionResult":

@@ -51,8 +51,12 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Image ID → `VOLUME` paths, for the images that were looked up."""
     uploader: "ImageUploader | None" = None
     """Provides the manifest's images that the hub must store."""
-    optional_secrets: frozenset[str] = frozenset()
-    """Auto-detected secrets that may fall back to plain text if they cannot be encrypted."""
+    guessed_secrets: frozenset[str] = frozenset()
+    """Those of `given` that release 0.6.0 may have signed in plain text."""
+    exposed: tuple[str, ...] = ()
+    """What seems to hold a credential and is not encrypted, as ``public`` would name it."""
+    closed_ports: tuple[tuple[str, str], ...] = ()
+    """The workload and the mapping of each Compose port that internal networks keep closed."""
     local_folders: Mapping[str, LocalFolder] = {}
     """Volume name → the local folder that it is meant to start with."""
     project_folder: str = ""
@@ -162,7 +166,9 @@ def build_request(
         literal_placeholders=parsed.literal_placeholders,
         origins=origins.manifest_origins(parsed, workloads),
         given=parsed.given,
-        optional_secrets=parsed.optional_secrets,
+        guessed_secrets=parsed.optional_secrets,
+        exposed=parsed.exposed,
+        closed_ports=parsed.closed_ports,
         local_folders=parsed.local_folders,
         project_folder=os.path.dirname(parsed.file),  # noqa: PTH120 - "" for the current folder
         swarm=parsed.swarm,

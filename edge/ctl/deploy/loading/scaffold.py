@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from edge import image_volumes, manifest
 from edge.ctl.compose.service import syntax
-from edge.ctl.deploy.loading import image_defaults
+from edge.ctl.deploy.loading import image_defaults, signed_credentials
 from edge.ctl.output import toml
 from edge.ctl.registry.indexes import OciStartupConfig
 from edge.errors import ManifestError
@@ -26,6 +26,10 @@ PRIVILEGED_PORT_OFFSET = 8000
 """Added to low ports, which the device's own services may use: SSH has 22, and DNS has 53."""
 RESERVED_PORTS = frozenset({8443, 8445, 8446, 8883})
 """The default ports of the hub, the mesh, its tunnel and the broker, which may share a device."""
+DATABASE_PORTS = frozenset(
+    {1433, 1521, 1883, 2379, 3306, 5432, 5672, 5984, 6379, 8086, 9042, 9200, 11211, 26257, 27017}
+)
+"""The ports of common databases and message brokers, whose images may declare no volume."""
 EXAMPLE_WORKLOAD: Mapping[str, object] = {
     "image": "docker.io/library/nginx:1.28",
     "user": "nginx",
@@ -36,6 +40,7 @@ EXAMPLE_WORKLOAD: Mapping[str, object] = {
 COMMENTS = {
     "tmpfs": "In-memory folders that the program can write to.",
     "init": "The image has its own init system, which must be PID 1.",
+    "serves": "Ports that other workloads can reach by this workload's name.",
     "ports": "Ports that are open to the device's network, as DEVICE:CONTAINER.",
     "volumes": "Persistent data, as NAME:PATH. The workload stays on the device that has it.",
     "health": "A deploy succeeds only if this check passes.",
@@ -57,6 +62,8 @@ class Scaffold(Struct, frozen=True, kw_only=True):
     name: str
     workload: str
     settings: Mapping[str, object]
+    closed_ports: tuple[str, ...] = ()
+    """The entries of ``ports`` that are written only as a comment."""
     warnings: tuple[str, ...] = ()
 
 
@@ -66,13 +73,21 @@ def example(folder: str) -> Scaffold:
 
 
 def from_image(folder: str, image: str, config: OciStartupConfig) -> Scaffold:
-    """Return a manifest with an image's ports, volumes and health check."""
+    """Return a manifest with an image's ports, volumes and health check.
+
+    The ports of a database, or of any image with data, are not published.
+    """
     workload = _name(posixpath.basename(manifest.reference(image).repository))
     settings: dict[str, object] = {"image": image}
     if (config.entrypoint or ())[:1] == ("/init",):  # s6-overlay
         settings["init"] = False
     ports, warnings = _published_ports(config.exposed_ports or ())
-    if ports:
+    served = [entry.partition(":")[2] for entry in ports]
+    is_database = config.volumes or not set(map(str, DATABASE_PORTS)).isdisjoint(served)
+    closed_ports = tuple(ports) if is_database else ()
+    if closed_ports:
+        settings["serves"] = [int(each) if each.isdecimal() else each for each in served]
+    elif ports:
         settings["ports"] = ports
     if config.healthcheck and (config.healthcheck.test or ("NONE",))[0] != "NONE":
         health = _health(config)
@@ -90,7 +105,13 @@ def from_image(folder: str, image: str, config: OciStartupConfig) -> Scaffold:
     if not (config.entrypoint or config.cmd):
         warnings.append("the image has no default command; set `command` before you deploy")
     name = _name(folder) or workload
-    return Scaffold(name=name, workload=workload, settings=settings, warnings=tuple(warnings))
+    return Scaffold(
+        name=name,
+        workload=workload,
+        settings=settings,
+        closed_ports=closed_ports,
+        warnings=tuple(warnings),
+    )
 
 
 def format_scaffold(scaffold: Scaffold) -> str:
@@ -109,6 +130,9 @@ def format_scaffold(scaffold: Scaffold) -> str:
             lines.append(f"{key} = {toml.format_value(value)}")
         else:
             lines += toml.table_lines({key: value})
+    if scaffold.closed_ports:
+        lines.append("# To open these ports to everybody on the device's network:")
+        lines.append(f"# ports = {toml.format_value(list(scaffold.closed_ports))}")
     text = "\n".join([*lines, OPTIONAL_SETTINGS])
     if "health" not in scaffold.settings:
         text += "# Without a health check, a replica is healthy after running for one second.\n"
@@ -123,13 +147,14 @@ def _name(text: str) -> str:
 
 
 def _problem(settings: Mapping[str, object]) -> str:
-    """Return why the parser rejects a workload's settings, or ""."""
+    """Return why a deploy rejects a workload's settings, or ""."""
     longest = "x" * MAX_NAME_CHARS
+    text = format_scaffold(Scaffold(name=longest, workload=longest, settings=settings))
     try:
-        manifest.parse(format_scaffold(Scaffold(name=longest, workload=longest, settings=settings)))
+        parsed = signed_credentials.check_manifest(manifest.parse(text))
     except ManifestError as error:
         return error.problem
-    return ""
+    return "it seems to hold a credential" if parsed.exposed else ""
 
 
 def _published_ports(exposed: Iterable[str]) -> tuple[list[str], list[str]]:

@@ -193,13 +193,10 @@ def test_exported_manifest_has_the_same_mounts(load, tmp_path):
         assert getattr(again, field) == getattr(web, field)
 
 
-def test_credentials_that_fall_back_to_plain_text_are_unchanged(load):
+def test_credentials_that_fell_back_to_plain_text_are_recognised(load):
     texts = {"d/a": f"@{{x}}\n{KEY}", "d/b.sh": KEY}
     web = load("volumes: ['./d:/d:ro']", texts)
-    given = {name: texts[target[1:]].encode() for name, target in web.secrets.items()}
-    content = plaintext.DeployContent(
-        name="app", workloads=(web,), together=False, given=given, optional_secrets=frozenset(given)
-    )
-    plain = plaintext._unsealed(web, given, content)  # noqa: SLF001
+    given = {name: texts[target[1:]] for name, target in web.secrets.items()}
+    plain = plaintext.with_plain_texts(web, given)
     assert substitution.substitute_workload_labels(plain, {}).files == {"/d/a": texts["d/a"]}
     assert (plain.mounts["/d/b.sh"].file.text, plain.permissions["/d/b.sh"].mode) == (KEY, 0o755)

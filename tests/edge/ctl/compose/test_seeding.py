@@ -13,13 +13,14 @@ from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy.fitting import plaintext
 from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.ctl.deploy.loading import local_folders, manifests
+from edge.ctl.deploy.loading.request import build_request
 from edge.ctl.output import toml
 from edge.documents import Deployment, schemas
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
 from edge.model import ReplicaPlace
 from edge.model.folders import FolderEntry
-from edge.placement import NodeView, volumes
+from edge.placement import volumes
 from edge.rollout import replacement
 from node.desired import desired_replicas
 
@@ -146,21 +147,13 @@ def test_old_devices_get_neither_a_seed_nor_its_secrets(project):
     assert schemas.required_schema(workload)[0] < downgrade.COMPOSE_SCHEMA
 
 
-def test_a_seed_is_dropped_rather_than_sent_in_plain_text_to_an_unapproved_device(project):
+def test_a_seed_that_was_dropped_for_an_unapproved_device_is_no_change(project):
     parsed = project({"c/key": KEY, "d/a": b"1"}, web=["./c:/c", "./d:/d"])
-    content = plaintext.DeployContent(
-        name="shop",
-        workloads=signed(parsed).workloads,
-        together=False,
-        given=parsed.given,
-        optional_secrets=parsed.optional_secrets,
-    )
-    nodes = (NodeView(name="n1", site="lab"),)
-    targets = plaintext.SecretSupport(nodes=nodes, unapproved=frozenset({"n1"}))
-    chosen, warnings = plaintext.fall_back_to_plaintext_secrets(content, None, targets)
-    (workload,) = chosen.workloads
-    assert (list(workload.seeds), workload.secrets, workload.files) == (["d"], {}, {})
-    assert len(warnings) == 1
+    (workload,) = signed(parsed).workloads
+    old = replace(workload, seeds={"d": workload.seeds["d"]}, secrets={})
+    deployed = replace(signed(parsed), workloads=(old,))
+    request = build_request(parsed, (workload,), {})
+    assert plaintext.restore_plaintext(request, deployed).workloads == (old,)
 
 
 def test_convert_and_show_give_manifests_with_the_same_seeds(project, tmp_path):

@@ -1,4 +1,4 @@
-"""An import warns of a credential in any part of the manifest."""
+"""An import encrypts a credential in any part of the manifest, or leaves it unresolved."""
 
 import pytest
 
@@ -12,19 +12,24 @@ def variable(name, value):
     return {"env": [{"name": name, "value": value}]}
 
 
-def warnings(*objects):
-    notices = translate(*objects).imported.notices
-    assert KEY not in "".join(notices)
-    return [each for each in notices if each.startswith("warning:")]
+def unresolved(*objects):
+    result = translate(*objects, is_resolved=False)
+    assert KEY not in str(result.imported.notices) + str(result.unresolved)
+    return result.unresolved
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("DB_PASSWORD", KEY), ("ADMIN_PW", KEY), ("OPTS", f"-Ddb.password={KEY}")]
+)
+def test_a_variable_with_a_credential_becomes_a_secret(name, value):
+    web = translate(workload(**variable(name, value)))["web"]
+    assert (list(web["secrets"].values()), web.get("env")) == ([f"${name}"], None)
 
 
 @pytest.mark.parametrize(
     ("fields", "named"),
     [
-        (variable("DB_PASSWORD", KEY), "DB_PASSWORD"),
-        (variable("ADMIN_PW", KEY), "ADMIN_PW"),
         (variable("spring.datasource.password", KEY), "spring.datasource.password"),
-        (variable("JAVA_OPTS", f"-Ddb.password={KEY}"), "JAVA_OPTS"),
         ({"args": ["--requirepass", KEY]}, "command"),
         ({"command": ["psql", f"postgres://me:{KEY}@a.example"]}, "entrypoint"),
         ({"livenessProbe": {"exec": {"command": ["check", f"--token={KEY}"]}}}, "health.command"),
@@ -32,24 +37,26 @@ def warnings(*objects):
     ],
 )
 def test_a_literal_credential_is_reported(fields, named):
-    (warning,) = warnings(workload(**fields))
+    (warning,) = unresolved(workload(**fields))
     assert named in warning
 
 
 def test_a_secrets_value_in_a_setting_is_reported():
-    (warning,) = warnings(workload(workingDir=f"/srv/{KEY}"), SECRET)
+    (warning,) = unresolved(workload(workingDir=f"/srv/{KEY}"), SECRET)
     assert "working_folder" in warning
 
 
 @pytest.mark.parametrize(
     ("name", "text"), [("app.env", f"A={KEY}"), ("init.sql", f"CREATE ROLE a PASSWORD '{KEY}';")]
 )
-def test_a_file_with_a_credential_is_reported(name, text):
+def test_a_file_with_a_credential_becomes_a_secret(name, text):
     files = item("ConfigMap", "files", data={name: text})
-    (warning,) = warnings(mounting({"configMap": {"name": "files"}}), files)
-    assert name in warning
+    web = translate(mounting({"configMap": {"name": "files"}}), files)["web"]
+    assert list(web["secrets"].values()) == [f"/data/{name}"]
 
 
 def test_ordinary_settings_are_not_reported():
     fields = variable("TOKEN_URL", "https://a.example/token")
-    assert not warnings(workload(**fields, args=["--password-file", "/run/secrets/a"]))
+    result = translate(workload(**fields, args=["--password-file", "/run/secrets/a"]))
+    assert "secrets" not in result["web"]
+    assert "warning:" not in result.notices

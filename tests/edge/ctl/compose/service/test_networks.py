@@ -83,7 +83,6 @@ def test_service_is_internal_if_all_its_networks_are():
         ("networks: {a: {ipv4_address: 10.0.0.2}}", "{a: }", 2, "10.0.0.2"),
         ("network_mode: my_net", "{}", 2, "networks: [my_net]"),
         ("networks: [typo]", "{}", 2, "`typo:`"),
-        ("ports: ['80:80']", "{default: {internal: true}}", 2, "`ports`"),
         ("labels: [traefik.http.services.a.loadbalancer.server.port=81]", "{}", 2, "//web:81"),
         ("deploy: {labels: {traefik.enable: true}}", "{}", 2, "//web:PORT"),
         ("networks: {default: {aliases: ['*.a']}}", "{}", 2, "*.a"),

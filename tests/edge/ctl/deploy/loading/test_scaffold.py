@@ -43,6 +43,20 @@ def test_publishes_ports_without_conflicts():
     assert (len(warnings), workload.failover) == (2, "available")
 
 
+@pytest.mark.parametrize(
+    ("port", "volumes"), [(5432, {"/data": {}}), (6379, {}), (7000, {"/d": {}})]
+)
+def test_a_database_is_served_but_not_published(port, volumes):
+    workload, _ = build(ExposedPorts={f"{port}/tcp": {}}, Volumes=volumes)
+    assert not workload.ports
+    assert [each.port for each in workload.serves] == [port]
+
+
+def test_leaves_out_a_health_check_that_a_deploy_would_refuse():
+    workload, warnings = build(Healthcheck={"Test": ["CMD", "ping", "--password=Zk3x9aB7q"]})
+    assert (workload.health, len(warnings)) == (None, 1)
+
+
 def test_warns_about_ports_beyond_the_limit():
     workload, warnings = build(ExposedPorts={f"{2000 + n}/udp": {} for n in range(200)})
     assert (len(workload.ports), len(warnings)) == (128, 1)
