@@ -23,6 +23,7 @@ from edge.ctl.deploy.previews.separations import refusal
 from edge.ctl.deploy.revisions import finished_jobs, leader_rules, project_names
 from edge.ctl.deploy.revisions.layout_edits import reused_names
 from edge.ctl.deploy.revisions.older_releases import outdated_sites
+from edge.ctl.deploy.revisions.unset_secrets import unset_secret_problem
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.rollout import old_revisions
@@ -147,6 +148,9 @@ def prepare_deploy(
         hosts = set(planned.placement.places.values())
         nodes = planned.scheduling.nodes
         problem = outdated_sites.outdated_site_problem(draft.deployment, nodes, hosts)
+    problem = problem or unset_secret_problem(
+        draft.running, draft.deployment, draft.secret_changes.missing, fleet.snapshot.replicas()
+    )
     if not problem:
         return draft
     problem = f"cannot deploy {request.name}: {problem}"
