@@ -10,13 +10,16 @@ the last container first returns HTTP 200, polled from outside every 10 ms. *Acc
 hub began to verify the deployment, according to its database. *Healthy* is what each tool waits
 for: ``edgectl deploy`` returns, or Swarm's tasks are in the state running. Everything runs on one
 host with one clock.
+
+With ``--baseline``, release 0.6.0 takes the place of Podman and Swarm, in a lab of its own. Each
+deploy is then followed by an update of the three devices, which changes an environment variable.
 """
 
 import argparse
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,13 +27,17 @@ from edge.ctl.command_server import client, server
 from edge.image.package.debian import EDGECTL_PACKAGE
 from tests.bench import fleet as fleets
 from tests.bench import http_probe, hub_database, measure, packages, podman_baseline, swarm, usage
+from tests.bench.board import releases
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report
 from tests.bench.swarm import Swarm
+from tests.support.release_commits import RELEASE_0_6
 
 REPLICAS = 3
 TIMEOUT = 60.0
 FLOOR_AT_MOST, SWARM_AT_MOST = 1.15, 0.8
+BASELINE = "0.6.0"
+BASELINE_AT_MOST = 1.1
 SETTLE_TIME = 2.0  # seconds; the daemons keep cleaning up for a while after a removal
 WARM_UP = 1  # rounds that are discarded, because the first creates Podman's and Docker's networks
 WITH_SERVER, WITHOUT_SERVER = "tutti", "tutti direct"
@@ -55,9 +62,12 @@ class DeployTimes:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--health", action="store_true", help="with a health check")
+    parser.add_argument("--baseline", action="store_true", help=f"compare with release {BASELINE}")
 
 
 def run_benchmark(args: argparse.Namespace) -> Report:
+    if args.baseline:
+        return _compare_with_baseline(args.rounds, health=args.health)
     with _start_clusters() as (fleet, peer):
         systems: dict[str, Callable[[int], DeployTimes]] = {
             WITH_SERVER: lambda turn: _measure_tutti(fleet, turn, health=args.health),
@@ -74,6 +84,63 @@ def run_benchmark(args: argparse.Namespace) -> Report:
                 turns[name].append(systems[name](turn))
             measure.progress(f"round {turn}: {_format_round(turns)}")
     return _report({name: results[WARM_UP:] for name, results in turns.items()})
+
+
+def _compare_with_baseline(rounds: int, *, health: bool) -> Report:
+    values: dict[tuple[str, str], list[float]] = {}
+    with ExitStack() as stack:
+        labs = {}
+        for release in (releases.current(), releases.earlier(BASELINE, RELEASE_0_6)):
+            fleet = stack.enter_context(release.fleet("--nodes", str(REPLICAS), is_board=False))
+            fleet.pull()
+            fleet.edgectl("key", "unlock")
+            stack.callback(fleet.edgectl, "key", "lock")
+            labs[release.name] = fleet
+        for turn in range(WARM_UP + rounds):
+            for name in _order(tuple(labs), turn):
+                times = _measure_deploy_and_update(labs[name], f"bench{turn}", health=health)
+                measure.progress(f"round {turn}: {name} {[round(e, 2) for e in times.values()]} s")
+                for what, seconds in times.items():
+                    values.setdefault((what, name), []).append(seconds)
+    figures = {key: _measurement(*key, each[WARM_UP:]) for key, each in sorted(values.items())}
+    targets = (
+        measure.ratio(
+            f"{what}, relative to {BASELINE}",
+            figures[what, releases.CURRENT],
+            figures[what, BASELINE],
+            BASELINE_AT_MOST,
+        )
+        for what in (MILESTONES["running"], MILESTONES["healthy"])
+    )
+    return Report(bench="deploy", figures=tuple(figures.values()), targets=tuple(targets))
+
+
+def _measure_deploy_and_update(fleet: Fleet, name: str, *, health: bool) -> dict[str, float]:
+    manifest = Path(fleet.folder, fleet.web(name, REPLICAS, health=health))
+    running, healthy = _time_command(fleet, name, manifest)
+    manifest.write_text(manifest.read_text().replace('"hello"', '"hello again"'))
+    _, updated = _time_command(fleet, name, manifest)
+    fleet.remove(name)
+    return {
+        MILESTONES["running"]: running,
+        MILESTONES["healthy"]: healthy,
+        "update of three devices to reported healthy": updated,
+    }
+
+
+def _time_command(fleet: Fleet, name: str, manifest: Path) -> tuple[float, float]:
+    """Deploy to idle devices; return the seconds until all containers run, and until it ends."""
+    time.sleep(SETTLE_TIME)
+    fleet.wait_cold()
+    measure.wait_quiet()
+    began = time.time()
+    command = fleet.spawn("deploy", str(manifest), "--yes")
+    _, stderr = command.communicate(timeout=TIMEOUT)
+    ended = time.time()
+    if command.returncode:
+        raise BenchFailed(f"cannot deploy: {stderr}{fleet.lab.logs()}")
+    containers = [each for each in fleet.containers(name) if each["State"]["Running"]]
+    return _last(fleets.started_at(containers)) - began, ended - began
 
 
 def _order(systems: tuple[str, ...], turn: int) -> tuple[str, ...]:
