@@ -75,6 +75,11 @@ COMPATIBLE_COPY = "compatible-copy"
 """``running``: a downgraded device runs the revision's copy for Tutti 0.2.0. Set by the hub."""
 ROLLED_BACK = "rolled-back"
 """The device has rolled back the assigned revision, which is the code. Set by the hub."""
+MIGRATED = "migrated"
+"""A new program has started on the replica's data, so a default rollout does not roll it back.
+
+The code is the revision of that program.
+"""
 RECOVERY = "recovery"
 """No online device has the replica's current data.
 

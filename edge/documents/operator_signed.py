@@ -31,7 +31,7 @@ from edge.names import (
     deployment_of,
     parts_of,
 )
-from edge.rollout.shapes import Rollout
+from edge.rollout.shapes import FIRST_DEVICE_ROLLOUT, Rollout
 
 COMMAND_BODY_MAX = 16 * 1024
 """Maximum characters in a remote call's JSON arguments; larger data is streamed."""
@@ -69,7 +69,7 @@ class Deployment(Document, frozen=True, tag="deployment"):
     rollout: Rollout | None = None
     """How this revision replaces the previous one.
 
-    None updates all devices at once, without monitoring their health.
+    None means the default rollout if there is a `fallback`, and otherwise all devices at once.
     """
     fallback: Counter = 0
     """The revision to roll back to; 0 for none."""
@@ -108,6 +108,20 @@ class Deployment(Document, frozen=True, tag="deployment"):
     def workloads_by_name(self) -> dict[str, model.Workload]:
         """Return the revision's workloads by name."""
         return {each.name: each for each in self.workloads}
+
+    @property
+    def has_default_rollout(self) -> bool:
+        """Return whether the revision goes to one device first, although it has no `rollout`.
+
+        Release 0.6.0 accepts such a revision, but neither tests it nor rolls it back. With signed
+        settings, it would roll back onto migrated data.
+        """
+        return self.rollout is None and self.fallback > 0
+
+    @property
+    def effective_rollout(self) -> Rollout | None:
+        """Return the signed rollout settings, or those of the default rollout."""
+        return FIRST_DEVICE_ROLLOUT if self.has_default_rollout else self.rollout
 
     @property
     def lets_sites_wait(self) -> bool:

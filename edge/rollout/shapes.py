@@ -95,3 +95,18 @@ class Rollout(Value, frozen=True):
     """The waves of sites in manifest syntax, from which later revisions choose their sites."""
     fail_on: Annotated[tuple[Short, ...], Meta(max_length=FAIL_ON_MAX), Since(14)] = ()
     """The alert rules that fail a revision during its bake time, as ``workload/rule``."""
+
+
+FIRST_DEVICE_ROLLOUT = Rollout(
+    strategy="all-at-once",
+    waves=(Wave(share=WHOLE),),
+    max_unavailable=Limit(share=WHOLE),
+    order="stop-first",
+)
+"""The settings of the default rollout, which are never signed (`Deployment.has_default_rollout`).
+
+Its wave names no device, so an offline one blocks nothing: `hub.rollouts.workload_canaries` picks
+the first device. The bake time applies only to a service without a health check.
+"""
+DEFAULT_ROLLOUT_FEATURE = "default-rollout"
+"""Reported by devices that test the revisions of a default rollout; older ones just run them."""

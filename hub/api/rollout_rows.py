@@ -2,8 +2,8 @@
 
 - A rollout's phase is the one that the hub last decided; the state of each replica comes from the
   latest device reports.
-- A deployment without rollout limits, or without a revision to roll back to, updates everywhere at
-  once. Its progress is still reported.
+- A deployment without a revision to roll back to updates everywhere at once. Its progress is still
+  reported.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -108,7 +108,7 @@ def _rollout_row(
         version=newest.version,
         fallback=newest.fallback,
         strategy=limits.strategy if newest.rollout else "",
-        phase=step.memory.phase if newest.rollout else "idle",
+        phase=step.memory.phase if newest.effective_rollout else "idle",
         wave=step.memory.wave + 1,
         waves=len(limits.waves),
         reason=step.memory.reason,

@@ -10,6 +10,8 @@
   fails again or misses the deadline, the failure does not count.
 - A failed replica that was assigned the old revision has already been counted, since only a
   rollback does that. So a hub that lost its record continues the rollback.
+- In a default rollout, every changed workload must work somewhere. A replica that still fails on an
+  unfinished earlier revision counts too, so that a retry is tested there and breaks no other one.
 """
 
 from msgspec import Struct
@@ -59,11 +61,12 @@ def analyse_failures(inputs: RolloutInput) -> FailureAnalysis:
     """Decide which replica failures are caused by the new revision."""
     analysis = FailureAnalysis(memory=_refresh_memory(inputs.scope, inputs.memory))
     units = inputs.scope.units
-    working = {workload_of(e.slot) for e in units if e.is_required and e.online and not e.bad}
+    working = {workload_of(e.slot) for e in units if e.online and not e.bad}
     harmless = frozenset(analysis.memory.harmless)
     ignored = analysis.memory.ignored_replica_ids
     for unit in (each for each in units if each.bad):
-        is_fatal = unit.is_required and unit.online and workload_of(unit.slot) not in working
+        is_required = unit.is_required or (inputs.scope.is_default and not unit.is_unchanged)
+        is_fatal = is_required and unit.online and workload_of(unit.slot) not in working
         if unit.slot not in (harmless if is_fatal else ignored):
             analysis = _add_failure(analysis, inputs, unit)
     return analysis
@@ -78,7 +81,8 @@ def _add_failure(
     if memory.verdict == "done":
         harmless = (*memory.harmless, unit.slot)
         return replace(analysis, memory=replace(memory, harmless=harmless))
-    if unit.slot not in memory.unseen or unit.assigned not in {0, scope.version}:
+    stays = unit.has_migrated or (scope.is_default and unit.running > scope.fallback)
+    if stays or unit.slot not in memory.unseen or unit.assigned not in {0, scope.version}:
         return replace(analysis, blamed=(*analysis.blamed, unit))
     is_rolled_back = unit.running != scope.version
     since = memory.doubted.get(unit.slot, inputs.now)
@@ -132,6 +136,8 @@ def _is_healthy_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
 def _is_failing_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
     """Return whether a replica is failing on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
+    if scope.is_default and unit.running > scope.fallback:
+        return False
     return is_on_old and unit.online and (unit.is_failing or unit.is_broken)
 
 

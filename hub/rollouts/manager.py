@@ -3,7 +3,7 @@
 - During a rollout, placement follows the newest revision, and replicas that only an older
   revision has stay; in waves of sites, until their site has passed. After a rollback, placement
   follows the previous revision.
-- A deployment with no rollout, or no revision to roll back to, is not managed here.
+- A deployment with no revision to roll back to is not managed here.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -13,6 +13,7 @@ from msgspec import Struct, field
 from edge.control_labels import STOPPED_LABEL
 from edge.documents import Assignment, Control, Deployment, Report
 from edge.names import NodeName, Slot, deployment_of, workload_of
+from edge.placement import slot_kinds
 from edge.placement.replica_revisions import RevisionsByKey, is_superseded
 from edge.trust import Ledger, evidence
 from edge.trust.evidence import NO_ABSTENTIONS, Abstentions, Seen
@@ -87,6 +88,9 @@ class RolloutState(Struct, frozen=True, kw_only=True):
         pinned = self.pinned
         if self.is_rollback and self.spec.previous:  # it also ends a superseded revision
             pinned = {slot: each and self.scope.fallback for slot, each in pinned.items()}
+        elif self.scope.is_default:
+            newest = self.spec.newest
+            pinned = {s: 0 if _is_scaled_away(newest, s) else each for s, each in pinned.items()}
         elif self.spec.newest.lets_sites_wait:  # `edgectl stop` does not wait for such a rollout
             stopped = {e.name for e in self.spec.newest.workloads if STOPPED_LABEL in e.prefer}
             pinned = {s: 0 if workload_of(s) in stopped else each for s, each in pinned.items()}
@@ -109,6 +113,14 @@ class RolloutState(Struct, frozen=True, kw_only=True):
         return is_promoted or self.has_enough_proof(wave, passed, abstentions)
 
 
+def _is_scaled_away(newest: Deployment, slot: str) -> bool:
+    """Return whether a replica's workload still exists, but is stopped or has fewer replicas."""
+    workload = newest.workloads_by_name.get(workload_of(slot))
+    if workload is None or slot_kinds.workload_has_replica(workload, slot):
+        return False
+    return STOPPED_LABEL in workload.prefer or slot_kinds.matches_replica_id_format(workload, slot)
+
+
 RolloutStates = Mapping[str, RolloutState]
 """The state of each rollout, by deployment name."""
 
@@ -122,7 +134,7 @@ def rollout_specs(
     return {
         name: RolloutSpec(
             newest=newest,
-            rollout=newest.rollout,
+            rollout=rollout,
             previous=history.deployment(name, newest.fallback),
             superseded=_superseded_revisions(newest, history, controls.get(name)),
             control=controls.get(name),
@@ -132,7 +144,7 @@ def rollout_specs(
             stops=stops.get(name, {}),
         )
         for name, newest in sorted(ledger.deployments.items())
-        if newest.rollout is not None and newest.fallback
+        if newest.fallback and (rollout := newest.effective_rollout)
     }
 
 
@@ -179,7 +191,7 @@ def deployments_to_schedule(
             continue
         if memory is not None and memory.is_rollback:
             followed[name] = spec.previous
-        elif memory is None or memory.verdict != "done":
+        elif memory is None or "done" not in {memory.verdict, memory.phase}:
             before[name] = spec.previous
     superseded = {key: each for name in before for key, each in specs[name].superseded.items()}
     return DeploymentsToSchedule(

@@ -113,6 +113,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     """Whether the replica is new on a device that has yet to stop an unassigned replica."""
     can_roll_back: bool = True
     """Whether the previous revision has this replica and may run on this device."""
+    has_migrated: bool = False
+    """Whether a new program may have changed its data, so that a default rollout must keep it."""
     reason: str = ""
     log: SealedText | None = None
 
@@ -174,6 +176,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True, dict=True):
     version: int
     fallback: int
     units: tuple[RolloutReplica, ...]
+    is_default: bool = False
+    """See `Deployment.has_default_rollout`."""
     abandoned: frozenset[int] = frozenset()
     """The blue-green revisions that were replaced before their promotion."""
     together: bool = False

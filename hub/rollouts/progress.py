@@ -10,6 +10,8 @@ The progress deadline does not run while the rollout waits only for:
 - offline devices, or the share of the disruption limits that they use up;
 - an update window or a busy application;
 - a workload's operating hours, or the sensor readings that ``fail_on`` needs.
+
+A default rollout has no progress deadline, because nobody has said how long a download may take.
 """
 
 from collections.abc import Collection, Iterable
@@ -49,6 +51,22 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
         proved=proved,
         progress_at=inputs.now if has_moved else memory.progress_at,
         verdict="done" if is_done else memory.verdict,
+    )
+
+
+def has_reached_all(inputs: RolloutInput) -> bool:
+    """Return whether a default rollout runs everywhere, so that no device awaits a bake time."""
+    scope = inputs.scope
+    awaited = list(_awaited(inputs, inputs.memory.wave))
+    return (
+        scope.is_default
+        and bool(awaited)
+        and all(
+            unit.running == scope.version
+            and not (unit.bad or unit.has_restarted)
+            and (unit.healthy or unit.is_outside_hours)
+            for unit in awaited
+        )
     )
 
 
@@ -325,7 +343,7 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
 
 def _is_timed(inputs: RolloutInput, delays: Delays) -> bool:
     """Return whether the progress deadline runs, which it does while progress is possible."""
-    is_over = inputs.memory.verdict or is_promotable(inputs)
+    is_over = inputs.memory.verdict or is_promotable(inputs) or inputs.scope.is_default
     if is_over or not (inputs.scope.units or inputs.scope.has_pinned):
         return False
     if replicas_awaiting_hours(inputs):

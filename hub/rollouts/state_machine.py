@@ -12,6 +12,9 @@ Rules (docs/adr/0011-rollouts.md):
 - A blue-green rollout whose new replicas are healthy waits for the operator's promote.
 - If no replica passes its health checks within the deadline, the rollout pauses. A later resume or
   promote continues it. The deadline does not run while the hub has no broker.
+- A default rollout pauses instead of rolling back once a new program has started on data, and
+  continues if the failed replica recovers. Its phase is ``done`` as soon as all replicas are up,
+  although a failure in the rest of their bake time still counts.
 - A newer revision starts its own rollout, which ends this one.
 
 This is a pure function of the signed documents, the reports and the stored progress. Repeating a
@@ -104,14 +107,17 @@ def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> Ro
     """Start a rollback or pause after a failure or an abort."""
     scope = inputs.scope
     memory = inputs.memory
+    has_migrated = any(unit.has_migrated for unit in scope.units)
+    if has_migrated and memory.phase == "going-back" and memory.verdict == "failed":
+        memory = replace(memory, verdict="")  # a device started before it learned of the rollback
     if memory.is_rollback:
         return memory
     if scope.is_aborted:
         return replace(memory, verdict="aborted", reason="the operator aborted it", changing={})
     if not blamed:
-        return memory
+        return replace(memory, paused="", accused=()) if scope.is_default else memory
     reason = _failure_reason(scope, blamed)
-    if inputs.rollout.on_failure == "rollback":
+    if inputs.rollout.on_failure == "rollback" and not has_migrated:
         return replace(memory, verdict="failed", reason=reason, changing={})
     accused = tuple(unit.slot for unit in blamed)
     return replace(memory, paused=reason, is_wave_empty=False, accused=accused)
@@ -282,6 +288,8 @@ def _phase(inputs: RolloutInput, halted: str, *, is_moving: bool, delays: Delays
         return "done"
     if halted:
         return "paused"
+    if progress.has_reached_all(inputs):
+        return "done"
     if progress.is_promotable(inputs):
         return "promotable"
     return "waiting" if delays and not is_moving else "rolling"
@@ -347,7 +355,8 @@ def _forward_revision(inputs: RolloutInput, unit: RolloutReplica, budget: Update
     if is_reverted and unit.can_roll_back and inputs.memory.accused:
         return scope.fallback  # its next device must not retry what has paused the rollout
     is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
-    if is_given or unit.slot in budget.starting:
+    is_released = scope.is_default and inputs.memory.verdict == "done"  # also to offline devices
+    if is_given or is_released or unit.slot in budget.starting:
         return scope.version
     is_superseded = scope.fallback < unit.assigned < scope.version
     may_have_started = is_superseded and not unit.is_report_current

@@ -14,11 +14,13 @@ from edge import substitution
 from edge.conditions import (
     FAILING_STATES,
     HARDWARE,
+    MIGRATED,
     RULES_AWAITED,
     RULES_IGNORED,
     UNVERIFIED_STOPPED,
     delay_code,
     fail_on_rules,
+    find,
     find_value,
     has_passed,
     has_restarted_recently,
@@ -35,6 +37,7 @@ from edge.placement.colocation import colocated_workloads
 from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.ports import any_conflict
 from edge.placement.slot_kinds import workload_has_replica
+from edge.rollout.shapes import DEFAULT_ROLLOUT_FEATURE
 from edge.rollout.waves import finder, is_pair
 from edge.trust import evidence, rule_evidence
 from hub.fleet.devices import DeviceStatus
@@ -109,6 +112,7 @@ def collect_rollout_replicas(
         deployment=newest.name,
         version=newest.version,
         fallback=newest.fallback,
+        is_default=newest.has_default_rollout,
         abandoned=spec.abandoned,
         together=newest.together,
         has_site_needs=any(each.site_needs for each in newest.workloads),
@@ -171,6 +175,7 @@ def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tup
             delay_code(s),
             fail_on_rules(s, RULES_AWAITED),
             find_value(s, HARDWARE, "path"),
+            find(s, MIGRATED),
             evidence.replica_abstention(s),
         )
         for s in statuses
@@ -203,7 +208,7 @@ def _unit(
         assigned = running  # the offline bundle may never have been applied
     updated = status if running == newest.version else None
     has_hours = newest.workloads_by_name[workload_of(slot)].hours is not None
-    return RolloutReplica(
+    unit = RolloutReplica(
         slot=slot,
         node=name,
         site=device.site,
@@ -240,6 +245,26 @@ def _unit(
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
     )
+    if status is None or not newest.has_default_rollout:
+        return unit
+    return _in_default_rollout(unit, newest, status, holder or device)
+
+
+def _in_default_rollout(
+    unit: RolloutReplica, newest: Deployment, status: ReplicaStatus, device: DeviceStatus
+) -> RolloutReplica:
+    """Return a replica with the results that count in a default rollout.
+
+    A crash loop after the replica has passed does not fail the revision. A device of release 0.6.0
+    has no bake time, and never rolls back.
+    """
+    is_updated = unit.running == newest.version
+    if DEFAULT_ROLLOUT_FEATURE not in device.features:
+        is_up = is_updated and unit.healthy and not (unit.bad or unit.has_restarted)
+        return replace(unit, proved=is_up, has_migrated=unit.running > newest.fallback)
+    if is_updated and has_passed(status):
+        unit = replace(unit, proved=True, bad=False, reason=status.reason, log=None)
+    return replace(unit, has_migrated=find(status, MIGRATED) is not None)
 
 
 def _has_failed(revision: Deployment, reported: ReportedReplicas) -> bool:
@@ -294,6 +319,7 @@ def _with_replaced(
         if old.name in strict_predecessors(revision, newest).get(new.name, ())
         or any_conflict(new.ports, old.ports)
         or renamed_writers.takes_over_volume((revision, old), (newest, new))
+        or (newest.has_default_rollout and new.name not in revision.workloads_by_name)
         or (new.ports and old.name == new.name and workload_has_replica(new, slot))
     )
     return replace(unit, replaces=tuple(replaced))

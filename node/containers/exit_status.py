@@ -48,6 +48,8 @@ class LastExit(NamedTuple):
     exit_reason: str = ""
     restart_pending: bool = False
     code: int | None = None
+    has_failed_exec: bool = False
+    """Whether podman-init could not start the command, so that the program never ran."""
 
 
 class _CachedExit(NamedTuple):
@@ -123,8 +125,9 @@ class ExitTracker:
             return LastExit(describe_exit(inspected, code), code=code)
         query = {"stdout": "true", "stderr": "true", "tail": str(LOG_TAIL_LINES)}
         reply = self._api.read_container(container, "logs", **query)
-        log = reply.body if reply else b""
-        return LastExit(describe_exit(inspected, code, log.decode("utf-8", "replace")), code=code)
+        log = reply.body.decode("utf-8", "replace") if reply else ""
+        reason = describe_exit(inspected, code, log)
+        return LastExit(reason, code=code, has_failed_exec=bool(EXEC_FAILED_PATTERN.search(log)))
 
 
 def _is_restart_pending(inspected: dict[str, Any]) -> bool:

@@ -207,6 +207,8 @@ class Container(Struct, frozen=True, kw_only=True):
     """Why the container last exited, as a message for users, or "" if unknown."""
     last_exit_code: int | None = None
     """The code of that exit. Unlike `exit_code`, it is kept when Podman restarts the container."""
+    has_failed_exec: bool = False
+    """Whether that exit was a failure to start the container's command."""
     ports: tuple[Port, ...] = ()
     service_ports: tuple[Port, ...] = ()
     """The service ports (as ``host``) that lead to another port of the container."""

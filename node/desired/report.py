@@ -9,6 +9,7 @@ from edge.model import NO_TIMEOUT_FEATURE, Neighbour, ReplicaStatus
 from edge.model.replication import REPLICATION_FEATURE, TAILS_FEATURE, VERSIONS_FEATURE
 from edge.placement import revision_changes
 from edge.rollout.order import IMAGE_VOLUMES_FEATURE
+from edge.rollout.shapes import DEFAULT_ROLLOUT_FEATURE
 from edge.secrets import secret_files
 from edge.site_features import TRANSITIONS_FEATURE
 from edge.upgrades import releases
@@ -37,6 +38,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         secret_files.SECRET_FILES_FEATURE,
         secret_rotation.FEATURE,
         IMAGE_VOLUMES_FEATURE,
+        DEFAULT_ROLLOUT_FEATURE,
         REPLICATION_FEATURE,
         VERSIONS_FEATURE,
         TAILS_FEATURE,

@@ -6,6 +6,7 @@
 * `limits` decides whether the signed placement rules allow a replica on this device.
 * `bake_time` decides whether a new revision has passed or failed, and `manager` saves that.
 * `rollback` keeps the revisions that a rollback needs, and `blue_green` the old (blue) replicas.
+* `migrations` decides which replicas a default rollout must not roll back, because of their data.
 * `disruption_budget` decides how many replicas of a site update at once, and `update_permits` which
   local ones.
 * `secret_rotation` decides which values of its secrets a replica uses.

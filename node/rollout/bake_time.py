@@ -14,6 +14,8 @@ Rules (docs/adr/0011-rollouts.md):
   their readings (`node.rollout.rule_watch`). That wait uses up neither the deadline nor restarts.
 - A failed revision is rolled back if there is a rollback target. Otherwise it keeps
   being retried, and may still pass.
+- In a default rollout, only a service without a health check has a bake time. There is no
+  deadline, and a replica may fail as often as it takes for a crash loop.
 - A failure is reported until a newer revision has passed for the same replica.
 
 This module is pure. `BakeState` must survive a power cut, and is saved before a
@@ -21,6 +23,7 @@ revision is switched. If it is lost, running revisions bake again but are not ro
 back.
 """
 
+import math
 from collections.abc import Container, Iterable, Mapping
 from types import MappingProxyType
 
@@ -32,12 +35,17 @@ from edge.documents import Deployment
 from edge.model import Failure, ReplicaPlace
 from edge.names import Counter, Short, SlotName, deployment_of
 from edge.rollout.health_timer import HealthTimer
+from edge.rollout.order import DEPENDENCY_GRACE_SECONDS, starts_early
+from edge.rollout.shapes import FIRST_DEVICE_ROLLOUT
+from edge.runs import dependencies
 from node.rollout import failures
 from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.failures import EMPTY_LOG, FailureLog, failure_key
 
 MAX_CONTAINER_FAILURES = 2
 MAX_DAEMON_RESTARTS = 3
+MAX_DEFAULT_FAILURES = 3
+"""The limit in a default rollout. It is that of a crash loop: a slow dependency causes 1 or 2."""
 
 
 class BakingRevision(
@@ -96,6 +104,11 @@ class BakeCriteria(Struct, frozen=True, kw_only=True):
     """
     is_unaffected: bool = False
     """Whether the update leaves the replica as it runs, so that it only has to be healthy."""
+    max_failures: int = MAX_CONTAINER_FAILURES
+    grace: float = 0.0
+    """Seconds after the first start in which nothing fails the revision."""
+    ignores_runs: bool = False
+    """Whether a job passes even if its last run has failed, because it has a trigger."""
 
 
 class HealthSample(Struct, frozen=True, kw_only=True):
@@ -241,6 +254,8 @@ class BakeTracker(Struct):
             criteria = self.criteria.get(slot)
             if criteria is None or criteria.version != watch.version:
                 continue  # `set_watched_replicas` has not supplied its criteria yet
+            if sample is not None and sample.is_unhealthy and criteria.ignores_runs:
+                sample = replace(sample, is_healthy=True)
             timer = self._update_timer(slot, watch.version, sample, now)
             reason = _failure_reason(sample, timer, criteria, now)
             if reason and not self.has_failed(slot, watch.version):
@@ -375,7 +390,7 @@ class BakeTracker(Struct):
 
 
 NO_BAKE_TIME = BakeCriteria(version=0, healthy_for=0.0, deadline=0.0, can_roll_back=False)
-"""The placeholder health criteria for a deployment without a ``[rollout]`` section."""
+"""The placeholder health criteria for a revision without a rollout."""
 
 
 def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteria:
@@ -392,19 +407,38 @@ def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteri
     )
 
 
+def default_criteria(deployment: Deployment, name: str, *, can_roll_back: bool) -> BakeCriteria:
+    """Return what the workload ``name`` must do to pass a default rollout."""
+    workloads = deployment.workloads_by_name
+    workload = workloads[name]
+    is_unchecked = workload.health is None and workload.run is None
+    is_triggered = workload.run is not None and not dependencies.is_run_once_job(name, workloads)
+    return BakeCriteria(
+        version=deployment.version,
+        healthy_for=FIRST_DEVICE_ROLLOUT.healthy_for if is_unchecked else 0.0,
+        deadline=math.inf,
+        can_roll_back=can_roll_back,
+        max_failures=MAX_DEFAULT_FAILURES,
+        grace=DEPENDENCY_GRACE_SECONDS if starts_early(workload) else 0.0,
+        ignores_runs=is_triggered,
+    )
+
+
 def _failure_reason(
     sample: HealthSample | None, timer: _Timer, criteria: BakeCriteria, now: float
 ) -> str:
     """Return why a revision has failed, or "" if it works or may still recover."""
     if sample is None or sample.rule_failure or timer.health.is_running:
         return sample.rule_failure if sample else ""
+    begun_at = timer.begun_at
+    if criteria.grace and (begun_at is None or now < begun_at + criteria.grace):
+        return ""
     why = f": {sample.reason}" if sample.reason else ""
     if sample.is_unhealthy:
         cause = "its run failed" if sample.is_job else "unhealthy"
         return cause + why.removeprefix(f": {cause}")
-    if sample.failures >= MAX_CONTAINER_FAILURES:
+    if sample.failures >= criteria.max_failures:
         return f"did not stay up in {sample.failures} attempts{why}"
-    begun_at = timer.begun_at
     if begun_at is not None and now >= begun_at + criteria.deadline:
         return f"not healthy within {criteria.deadline:g} s{why}"
     return ""

@@ -1,4 +1,4 @@
-"""Detects and reports crash loops in deployments without a ``[rollout]`` section.
+"""Detects and reports crash loops that no rollout watches.
 
 Such a revision is not rolled back when it fails, but the operator still gets the same `Failure`
 report as after failed rollout health checks. The report is only informational, so it is kept in

@@ -67,7 +67,7 @@ class PeerHealthReports(Struct):
         most ``max_devices`` devices each. ``sites`` has each device's verified site. It is needed
         to count the report of a canary replica that has moved for the device that it came from.
         """
-        tracked = [each for each in deployments.values() if each.rollout and each.fallback]
+        tracked = [each for each in deployments.values() if each.fallback]
         keys = {(deployment.name, deployment.version) for deployment in tracked}
         self.results = {key: each for key, each in self.results.items() if key in keys}
         self.passes = {key: each for key, each in self.passes.items() if key in keys}

@@ -16,14 +16,14 @@ from edge import trust
 from edge.documents import Assignment, Deployment
 from edge.errors import EdgeError, StoreError
 from edge.model import Failure, ReplicaPlace, SealedText
-from edge.names import deployment_of
+from edge.names import deployment_of, workload_of
 from edge.rollout.shapes import Window
 from edge.secrets import sealed_text
 from edge.trust import Ledger
 from node.device.device import Device
 from node.device.state_files import StateFile
 from node.device.store import MAX_STATE_FILE_BYTES
-from node.rollout import blue_green, failures, revision_rules, rollback
+from node.rollout import blue_green, failures, migrations, revision_rules, rollback
 from node.rollout.bake_time import BakeCriteria, BakeResults, BakeState, BakeTracker, HealthSample
 from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.crash_loops import CrashLoopTracker
@@ -35,6 +35,7 @@ from node.rollout.health_reports import (
     SavedResults,
 )
 from node.rollout.limits import AssignedReplicas, PlacementRules
+from node.rollout.migrations import Migration
 from node.rollout.revision_rules import DeploymentsByRevision, RolloutGates
 from node.rollout.rollback import RollbackPolicy
 from node.rollout.unchanged import NO_REPLICAS, UnchangedReplicas, is_under_test
@@ -60,6 +61,9 @@ BAKE_FILE = StateFile(
     max_bytes=MAX_STATE_FILE_BYTES,
     order="deterministic",
     is_split=True,
+)
+MIGRATIONS_FILE = StateFile(
+    "migrations.json", dict[str, Migration], on_damage="set-aside", order="deterministic"
 )
 OFFLINE_FILE = StateFile(
     "offline-rollout.json",
@@ -88,6 +92,8 @@ class RolloutManager(Struct, kw_only=True):
     bake: BakeTracker = field(default_factory=BakeTracker)
     proofs: PeerHealthReports = field(default_factory=PeerHealthReports)
     crash_loops: CrashLoopTracker = field(default_factory=CrashLoopTracker)
+    migrations: dict[str, Migration] = field(default_factory=dict)
+    """The last start of a new program on data, by replica ID."""
     is_catching_up: bool = True
     """Whether the neighbours' reports are still to be fetched; cleared by `node.bundles`."""
     targets: tuple[ReplicaPlace, ...] = ()
@@ -103,6 +109,7 @@ class RolloutManager(Struct, kw_only=True):
         """Load the state of rollout health checks from disk, and count this daemon start."""
         folder = self.device.store.state
         self.bake.state = folder.load(BAKE_FILE) or BakeState()
+        self.migrations = folder.load(MIGRATIONS_FILE) or {}
         for failure in self.bake.record_daemon_restart(self.device.clock()):
             self._emit_failed(failure)
         self.proofs.restore(
@@ -176,6 +183,7 @@ class RolloutManager(Struct, kw_only=True):
             previous=self.bake.state.before,
             failed_slots=self.bake.failed_replica_revisions,
             unaffected=unchanged.unaffected,
+            migrations=self.migrations,
             is_ahead=self.is_ahead,
             is_catching_up=self.is_catching_up,
             at=self._time(),
@@ -201,6 +209,7 @@ class RolloutManager(Struct, kw_only=True):
             # Keep evaluating the baking revisions: one may have filled the disk.
             self.bake = replace(before, criteria={**before.criteria, **criteria})
             raise
+        self._prune_migrations(policy.limits.device.rollout_gates)
         for slot, watch in self.bake.state.watched.items():
             old = before.state.watched.get(slot)
             is_new = old is None or old.version != watch.version
@@ -211,6 +220,25 @@ class RolloutManager(Struct, kw_only=True):
         """Record that a revision is starting; call it before its container starts."""
         self.bake.mark_started(slot, version)
         self._try_to_save()  # if not saved, daemon restarts do not count against the revision
+
+    def set_migration(self, slot: str, migration: Migration | None) -> None:
+        """Save that a replica's new program starts on data; raise `StoreError` if that fails."""
+        updated = {key: each for key, each in self.migrations.items() if key != slot}
+        if migration is not None:
+            updated[slot] = migration
+        self._save_migrations(updated)
+
+    def _prune_migrations(self, gates: RolloutGates) -> None:
+        """Forget the migrations of deleted deployments, and those that an abort has overruled."""
+        aborted = {name for name, e in self._ledger.deployments.items() if gates.is_aborted(e)}
+        kept = migrations.of_deployments(self.migrations, self._heads().keys() - aborted)
+        with suppress(StoreError):  # the next change of the desired state tries again
+            self._save_migrations(kept)
+
+    def _save_migrations(self, updated: dict[str, Migration]) -> None:
+        if updated != self.migrations:
+            self.device.store.state.save_if_changed(MIGRATIONS_FILE, updated)
+            self.migrations = updated
 
     def old_replicas_missing_revision(
         self, places: AssignedReplicas, revisions: DeploymentsByRevision
@@ -366,7 +394,21 @@ class RolloutManager(Struct, kw_only=True):
     def _save(self) -> None:
         folder = self.device.store.state
         if self.bake.state != BakeState() or folder.exists(BAKE_FILE.name):
-            folder.save_if_changed(BAKE_FILE, self.bake.state)
+            folder.save_if_changed(BAKE_FILE, self._state_to_save())
+
+    def _state_to_save(self) -> BakeState:
+        """Leave out the failures on migrated data, which release 0.6.0 would roll back.
+
+        Such a replica is still watched, so it fails again after a restart.
+        """
+        state = self.bake.state
+        bad = {key: each for key, each in state.bad.items() if not self._has_migrated(each)}
+        return replace(state, bad=bad, lines={k: v for k, v in state.lines.items() if k in bad})
+
+    def _has_migrated(self, failure: Failure) -> bool:
+        name = workload_of(failure.slot)
+        oldest = migrations.oldest_safe_revision(self.migrations, failure.deployment, name)
+        return oldest >= failure.version
 
     def _try_to_save(self) -> None:
         try:

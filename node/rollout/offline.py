@@ -108,4 +108,4 @@ def _must_roll_back(newest: Deployment, rules: PlacementRules) -> bool:
 def _in_rollout(place: ReplicaPlace, rules: PlacementRules) -> Deployment | None:
     """Return the newest revision of a replica's deployment, if it is rolled out in waves."""
     newest = rules.deployments.get(place.deployment)
-    return newest if newest and newest.rollout and newest.fallback else None
+    return newest if newest and newest.fallback else None

@@ -70,8 +70,8 @@ def find_obstacle(
     place = candidate.place
     device = rules.device
     gates = device.rollout_gates
-    gate = None
-    if not candidate.is_admitted:
+    gate = _migrated_data_obstacle(place, current, rules)
+    if gate is None and not candidate.is_admitted:
         newest = rules.deployments.get(place.deployment)
         if newest is None:
             return Obstacle("invalid", f"this device has no signed deployment {place.deployment!r}")
@@ -91,6 +91,19 @@ def find_obstacle(
     if not is_kept and (problem := limits.placement_problem(place, rules)):
         return Obstacle("invalid", problem)
     return Obstacle("failed") if (place.slot, place.version) in gates.failed_slots else gate
+
+
+def _migrated_data_obstacle(
+    place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
+) -> Obstacle | None:
+    """Return an obstacle if a revision would start on data that a later one may have migrated."""
+    newest = rules.deployments.get(place.deployment)
+    if newest is None or (current is not None and current.version <= place.version):
+        return None
+    oldest = rules.device.rollout_gates.oldest_safe_revision(newest, place.workload)
+    if place.version >= oldest:
+        return None
+    return Obstacle("invalid", f"revision {oldest} may have migrated its data")
 
 
 def _has_missed_update(
@@ -263,7 +276,7 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
     """
     device = rules.device
     newest = rules.deployments.get(place.deployment)
-    if newest is None or newest.rollout is None or not newest.fallback:
+    if newest is None or not newest.fallback:
         return (Candidate(place, "takeover"),)
     is_joining = newest.together and place.slot not in device.planned and rules.allows(place)
     if is_joining and device.rollout_gates.has_begun_here(newest):
@@ -404,6 +417,9 @@ def rollback_target(
 
     Commands such as `scale` sign a revision without a rollback target. It is rolled back only for a
     replica that skipped the revision before it, and so got a real update.
+
+    A default rollout returns only to the previous revision, and only if the update has affected the
+    replica. So a replica that fails over long after the rollout is not rolled back.
     """
     signed = rules.deployment_for_replica(place)
     previous = bake.before.get(place.slot, 0)
@@ -411,7 +427,11 @@ def rollback_target(
         return None
     last_resort = None
     waited_at = previous if signed.lets_sites_wait and previous < signed.fallback else 0
-    for version in (bake.blue_revision(place), waited_at, signed.fallback, previous):
+    versions: tuple[int, ...] = (bake.blue_revision(place), waited_at, signed.fallback, previous)
+    if signed.has_default_rollout:
+        is_unaffected = (place.slot, place.version) in rules.device.rollout_gates.unaffected
+        versions = () if is_unaffected else (previous,)
+    for version in versions:
         if not 0 < version < place.version:
             continue
         candidate = Candidate(replace(place, version=version), "rollback", is_admitted=True)

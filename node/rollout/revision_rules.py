@@ -3,7 +3,8 @@
 Rules (docs/adr/0011-rollouts.md):
 
 - The revision that the replica already runs is always allowed.
-- The newest revision is allowed at once if it has no rollout settings or no rollback target.
+- The newest revision is allowed at once if it has no rollout settings or no rollback target. In a
+  default rollout, only the hub holds devices back.
 - Otherwise this device's wave must be open. The first wave is always open. A later one opens when
   the revision has passed in the previous wave, or when an operator promotes it that far.
   `edge.trust.moved_canaries` has the rules for a canary that has left its device.
@@ -31,7 +32,9 @@ from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import spread_key, wave_of
 from edge.trust import evidence, moved_canaries, rule_evidence
 from edge.util.text_utils import join_truncated, pluralise
+from node.rollout import migrations
 from node.rollout.health_reports import PeerHealthReports
+from node.rollout.migrations import Migrations
 
 DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
 """(Name, revision) → deployment, for the newest, running and rollback revisions."""
@@ -72,6 +75,7 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     """Deployment → the newest revision that has passed for a replica that moved here, or 0."""
     unaffected: Container[tuple[str, int]] = frozenset()
     """(Replica ID, revision) of each update that leaves its replica as it runs."""
+    migrations: Migrations = field(default_factory=dict)
     is_ahead: bool = False
     """Whether the assignment came in an offline bundle, so that no hub steers the rollout."""
     is_catching_up: bool = False
@@ -94,11 +98,22 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     def has_revision_failed(self, newest: Deployment) -> bool:
         """Return whether a revision must be rolled back, because it failed or was aborted."""
         key = (newest.name, newest.version)
+        if self.oldest_safe_revision(newest) > newest.fallback:
+            return False
         if key in self.failed_revisions or self.is_aborted(newest):
             return True
-        rollout = newest.rollout
+        rollout = newest.effective_rollout
         rolls_back = rollout is not None and rollout.on_failure == "rollback"
         return rolls_back and self.proofs.any_device_reported_failure(*key)
+
+    def oldest_safe_revision(self, newest: Deployment, workload: str = "") -> int:
+        """Return the oldest revision to which a default rollout may return a workload; 0 for any.
+
+        Without ``workload``, the result covers the whole deployment. An abort lifts the limit.
+        """
+        if not newest.has_default_rollout or self.is_aborted(newest):
+            return 0
+        return migrations.oldest_safe_revision(self.migrations, newest.name, workload)
 
     def is_halted_offline(self, newest: Deployment) -> bool:
         """Return whether a revision has failed on any device, with no hub to halt its rollout."""
@@ -181,7 +196,7 @@ def missing_rollback_targets(
     newest: Iterable[Deployment], revisions: DeploymentsByRevision
 ) -> frozenset[tuple[str, int]]:
     """Return the deployment name and revision of each rollback target that is not stored."""
-    targets = ((each.name, each.fallback) for each in newest if each.rollout and each.fallback)
+    targets = ((each.name, each.fallback) for each in newest if each.fallback)
     return frozenset(each for each in targets if each not in revisions)
 
 
@@ -202,7 +217,7 @@ def check_update(
     The rollout may be halted, or the device's wave may not be open yet. A replica that
     ``is_running`` must also wait for the update window, unless an operator has signed ``--now``.
     """
-    rollout = newest.rollout
+    rollout = newest.effective_rollout
     if rollout is None or not newest.fallback:
         return None
     if problem := _halt_reason(newest, gates) or _closed_wave(newest, rollout, gates, node):

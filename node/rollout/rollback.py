@@ -55,10 +55,13 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
     def bake_criteria(self, place: ReplicaPlace) -> BakeCriteria:
         """Return how long a replica's new revision must stay healthy, and its deadline."""
         signed = self.limits.revisions.get((place.deployment, place.version))
-        if signed is None or signed.rollout is None:
+        if signed is None or signed.effective_rollout is None:
             return NO_BAKE_TIME
         target = revision_choice.rollback_target(place, self.limits, self.bake.state)
-        criteria = bake_time.bake_criteria(signed, can_roll_back=target is not None)
+        has_target = target is not None
+        criteria = bake_time.bake_criteria(signed, can_roll_back=has_target)
+        if signed.has_default_rollout and place.workload in signed.workloads_by_name:
+            criteria = bake_time.default_criteria(signed, place.workload, can_roll_back=has_target)
         if self.is_unaffected(place):
             return replace(criteria, healthy_for=0.0, is_unaffected=True)
         return criteria

@@ -57,7 +57,7 @@ def find_unchanged(
     for name, newest in rules.deployments.items():
         target = rules.revisions.get((name, newest.fallback))
         own = [each for each in places.values() if each.deployment == name]
-        if not own or newest.rollout is None or target is None:
+        if not own or target is None:
             continue
         local = {each.workload for each in own}
         workloads = newest.workloads_by_name
@@ -149,7 +149,7 @@ def _extent(
     for workload in (each for each in workloads if each.every):
         if filters.eligible(workload, site=device.site, labels=device.labels) is None:
             return conditions.UNCHANGED_DEVICE
-    rollout = newest.rollout
+    rollout = newest.effective_rollout
     assert rollout is not None  # noqa: S101 - the caller has checked it
     index = wave_of(newest.name, rollout, device.name, device.site)
     for name, hosts in rule_evidence.expected_hosts(newest, index).items():

@@ -270,8 +270,11 @@ def _revision_to_change(
     phase = rollout.phase if rollout and rollout.version == newest.version else ""
     if phase == "done" or (phase and rollout and rollout.awaits_only_sites):
         return newest, False
+    if newest.has_default_rollout and phase not in rollout_status.ROLLBACK_PHASES:
+        return newest, phase != "idle"  # its program may have migrated data, so it must stay
     stops_all = request.verb == "stop" and request.target == name
     is_urgent = stops_all or (request.is_stop and newest.lets_sites_wait)
+    is_urgent |= newest.has_default_rollout
     if phase not in rollout_status.ROLLED_BACK_PHASES and not is_urgent:
         request.refuse(
             f"the rollout of revision {newest.version} has not finished; let it finish (see "
@@ -357,6 +360,8 @@ def _prepare(
     is_rolling: bool,
 ) -> PreparedDeploy:
     def apply_rollout(new: Deployment, devices: Sequence[RolloutDevice], _: int) -> Deployment:
+        if is_rolling and newest.has_default_rollout:  # also while it is stopped
+            return replace(new, fallback=newest.fallback)
         new = replace(new, rollout=newest.rollout)
         return undo.recompute_rollout_waves(new, devices, newest.fallback) if is_rolling else new
 
@@ -406,7 +411,7 @@ def _side_effects(draft: PreparedDeploy, base: Deployment) -> Iterator[str]:
             f"revision {draft.before.version} was not rolled out completely, so {base.name} "
             f"returns to the settings of revision {base.version}"
         )
-    if draft.continues_rollout:
+    if draft.continues_rollout and not base.has_default_rollout:
         yield (
             f"the rollout of revision {base.version} continues without the stopped workload, which "
             f"returns to the settings of revision {base.fallback}; a rollback starts it again"

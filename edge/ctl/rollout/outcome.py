@@ -89,8 +89,8 @@ RolloutOutcome = (
 
 
 def has_staged_rollout(deployment: Deployment) -> bool:
-    """Return whether a deployment rolls out in waves, which needs a revision to roll back to."""
-    return deployment.rollout is not None and deployment.fallback > 0
+    """Return whether a deployment rolls out in stages, which needs a revision to roll back to."""
+    return deployment.fallback > 0
 
 
 def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
@@ -256,6 +256,12 @@ def _stalled_message(rollout: RolloutView) -> str:
     if rollout.stranded and (rollout.phase == "done" or not failed_replicas(rollout)):
         problem, command = diagnose_blocked_devices(rollout)
         return f"{subject}: {problem}; as an operator, run `{command}`"
+    if not rollout.strategy:  # a default rollout pauses for no other reason
+        return (
+            f"{subject}: {_why(rollout, DEFAULT_FAILURE_REASON)}; it is not rolled back, because "
+            "the new program may have changed data; deploy a fix, or run "
+            f"`edgectl rollout undo {rollout.name}` if the old program can read that data"
+        )
     abort = f"`edgectl rollout abort {rollout.name}`"
     advice = f"run `edgectl rollout resume {rollout.name}` or {abort}"
     if failed_on_all_devices(rollout):

@@ -26,6 +26,8 @@ from edge.util.text_utils import join_truncated
 
 SETTLE_POLL_INTERVAL = 0.25  # seconds, while the outcome depends on the time
 RECONNECT_GRACE = 60.0  # seconds for devices to reconnect to a hub that was unavailable
+ROLLBACK_POLL_INTERVAL = 1.0  # seconds, while the hub decides on a failure or rolls it back
+HALTED_PHASES = rollout_status.ROLLBACK_PHASES | {"paused"}
 UNSTARTED_STATES = frozenset({"", "waiting", "pulling", "stopping"})
 OFFLINE_HINT = (
     "note: if a site has no uplink, `edgectl bundle export` writes its updates to a drive"
@@ -37,7 +39,7 @@ class DeploymentRows(Struct, frozen=True):
 
     status: Status
     rollout: RolloutView | None = None
-    """Needed only while a rollout in waves is awaited."""
+    """Needed only while a rollout in waves is awaited, or a default rollout may have failed."""
 
 
 class RevisionStep(Operation[DeploymentRows], kw_only=True):
@@ -129,6 +131,8 @@ class Update(RevisionStep, kw_only=True):
             summary = f"cannot finish {self.subject}: {problem}; see `edgectl doctor`"
             return Progress("failed", f"{summary}; {self.advice}", exit_code=ExitCode.TIMED_OUT)
         interval = self._sick_wait.time_left(elapsed)
+        if view.phase in HALTED_PHASES or status.failures:
+            interval = ROLLBACK_POLL_INTERVAL if self.deployment.has_default_rollout else interval
         if self.tracker and self.tracker.is_timing:
             interval = SETTLE_POLL_INTERVAL
         return Progress(
@@ -208,6 +212,10 @@ class Update(RevisionStep, kw_only=True):
         if self.is_staged:
             return rows.rollout
         status = rows.status
+        if (rollout := rows.rollout) and rollout.version == self.deployment.version:
+            is_undecided = rollout.phase == "rolling" and outcome.failed_replicas(rollout)
+            if is_undecided or rollout.phase in HALTED_PHASES:
+                return rollout
         if site := self.changed_site:
             awaited = (e for e in status.replicas if e.state != "unknown" or e.site == site)
             status = replace(status, replicas=tuple(awaited))
@@ -250,7 +258,8 @@ class Update(RevisionStep, kw_only=True):
 
     @property
     def is_staged(self) -> bool:
-        return outcome.has_staged_rollout(self.deployment)
+        """Return whether the hub's rollout decides the result, and not the replicas' status."""
+        return outcome.has_staged_rollout(self.deployment) and self.deployment.rollout is not None
 
     @property
     def advice(self) -> str:
@@ -268,7 +277,9 @@ class Update(RevisionStep, kw_only=True):
     def default_timeout(self) -> float:
         """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
         is_done = self.view and self.view.phase in outcome.FINISHED_PHASES
-        return math.inf if self.is_staged and not is_done else self._start_timeout(self._started)
+        stages = 2 if self.deployment.has_default_rollout else 1  # the first device, then the rest
+        timeout = stages * self._start_timeout(self._started)
+        return math.inf if self.is_staged and not is_done else timeout
 
 
 def _has_no_deadline(row: ReplicaRow) -> bool:

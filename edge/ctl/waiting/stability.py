@@ -20,7 +20,7 @@ from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.rollout import all_at_once
 from edge.model import Workload
 from edge.rollout.health_timer import HealthTimer
-from edge.runs import dependencies
+from edge.rollout.order import DEPENDENCY_GRACE_SECONDS, starts_early
 from edge.util.text_utils import join_truncated
 
 SETTLE_SECONDS = 2.0
@@ -28,8 +28,6 @@ SETTLE_SECONDS = 2.0
 SETTLE_AFTER_RESTART_SECONDS = 5.0
 SETTLE_AFTER_CRASH_LOOP_SECONDS = 60.0
 """The limit for a crash loop that began earlier; its device forgets it after this uptime too."""
-DEPENDENCY_GRACE_SECONDS = 30.0
-"""How long a service may fail while a dependency that has only started gets ready."""
 
 
 class _History(Struct, kw_only=True):
@@ -111,7 +109,7 @@ class StabilityTracker(Struct, kw_only=True):
             history.settle_for = SETTLE_AFTER_RESTART_SECONDS
         if has_restarted or not unit.healthy:
             history.health = HealthTimer()
-        if unit.bad and (row.restarts or row.is_marked_unhealthy) and _starts_early(workload):
+        if unit.bad and (row.restarts or row.is_marked_unhealthy) and starts_early(workload):
             if history.failing_since is None:
                 history.failing_since = now
             self.is_timing = True
@@ -153,11 +151,6 @@ def failing_replicas_problem(status: Status) -> str:
 
 def _has_exited_with_zero(row: ReplicaRow) -> bool:
     return not row.is_marked_unhealthy and bool(conditions.find(row, conditions.EXIT, "0"))
-
-
-def _starts_early(workload: Workload) -> bool:
-    """Return whether a workload does not wait for a dependency to become ready."""
-    return any(each.outcome == "started" for each in dependencies.direct_dependencies(workload))
 
 
 def _clean_exit_warning(workloads: set[str]) -> str:

@@ -81,6 +81,7 @@ class _RevisionWatch:
         self._update = next((each for each in steps if isinstance(each, Update)), None)
         self._shown: RolloutView | None = None
         self._logged: set[str] = set()
+        self._status: Status | None = None
 
     @property
     def is_updating(self) -> bool:
@@ -88,6 +89,8 @@ class _RevisionWatch:
 
     def fetch(self, etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
         name = self.deployment.name
+        if self.deployment.has_default_rollout and self.is_updating:
+            return self._fetch_default_rollout(etag, wait)
         if not (self._update and self._update.is_staged and self.is_updating):
             status, etag = self._hub.status(name, etag, wait)
             return (DeploymentRows(status) if status else None), etag
@@ -98,6 +101,18 @@ class _RevisionWatch:
         has_ended = rollout.phase in {"done", "promotable"} or rollout.awaits_only_sites
         status = self._hub.status(name)[0] if has_ended else None
         return DeploymentRows(status or Status(name=name, version=0), rollout), etag
+
+    def _fetch_default_rollout(self, etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
+        """Fetch the status, and the hub's rollout too if that may have been halted."""
+        name = self.deployment.name
+        update, etag = self._hub.status(name, etag, wait)
+        status = self._status = update or self._status
+        if status is None:
+            return None, etag
+        is_held_back = any(0 < row.wanted < status.version for row in status.replicas)
+        may_be_halted = status.failures or is_held_back
+        rollout = self._hub.get_rollout_status(name)[0] if may_be_halted else None
+        return DeploymentRows(status, rollout), etag
 
     def show(self, _rows: DeploymentRows, progress: Progress) -> None:
         if self._update and (view := self._update.view):

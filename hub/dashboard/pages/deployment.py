@@ -112,7 +112,7 @@ def build_page(
     newest = fleet.ledger.deployments[name]
     history = fleet.cache.history
     limits = newest.rollout or rollout_rows.ALL_AT_ONCE_ROLLOUT
-    is_staged = bool(newest.rollout and newest.fallback)
+    is_staged = bool(newest.fallback and (newest.rollout or row.phase != "done"))
     revisions = rollout_rows.list_deployment_revisions(history, name)
     older = (each.version for each in revisions if each.version < newest.version)
     before = newest.fallback or max(older, default=0)
@@ -192,8 +192,9 @@ def _text(row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: boo
         return f"{len(complete)} of {len(sites)} sites and {text}."
     if row.reason and row.phase not in {"rolling", "done"}:
         return f"{row.reason}."
+    is_promised = row.phase == "rolling" and row.strategy  # a default rollout may keep data
     rollback = f" A failure rolls back to revision {row.fallback} automatically."
-    return waves.progress_summary(row) + (rollback if row.phase == "rolling" else "")
+    return waves.progress_summary(row) + (rollback if is_promised else "")
 
 
 def _data_note(row: RolloutRow, newest: Deployment) -> str:

@@ -119,7 +119,7 @@ def _secret_hold(
     The old container would keep running without the hold, but could not restart or fail over.
     """
     signed = after.deployment
-    if before.version >= after.version or signed is None or signed.rollout is None:
+    if before.version >= after.version or signed is None or signed.effective_rollout is None:
         return None
     if before.workload is None or after.workload is None:
         return None

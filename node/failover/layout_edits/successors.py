@@ -207,11 +207,12 @@ class SuccessorTracker(Struct):
         kept = {(each.deployment, each.workload, each.version) for each in agent.assigned.values()}
         for planned in agent.ledger.plan_slots:
             newest = agent.ledger.deployments.get(deployment_of(planned.slot))
-            if newest is None or newest.rollout is None or planned.version != newest.version:
+            rollout = newest.effective_rollout if newest else None
+            if newest is None or rollout is None or planned.version != newest.version:
                 continue
             fallback = agent.revisions.get((newest.name, newest.fallback))
             names = renames.strict_predecessors(fallback, newest).get(workload_of(planned.slot), ())
-            rolls_back = newest.rollout.on_failure == "rollback" or gates.is_aborted(newest)
+            rolls_back = rollout.on_failure == "rollback" or gates.is_aborted(newest)
             is_undone = rolls_back and gates.has_revision_failed(newest)
             is_kept = any((newest.name, name, newest.fallback) in kept for name in names)
             is_local = planned.slot in agent.assigned

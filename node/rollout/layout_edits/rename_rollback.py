@@ -24,10 +24,11 @@ def find_predecessor(slot: str, rules: PlacementRules) -> ReplicaPlace | None:
     """Return the replica under its old name that a rollback of a rename would run, or None."""
     planned = rules.device.planned.get(slot)
     newest = rules.deployments.get(deployment_of(slot))
-    if not (planned and newest and newest.rollout and planned.version == newest.version):
+    rollout = newest.effective_rollout if newest else None
+    if not (planned and newest and rollout and planned.version == newest.version):
         return None
     target = rules.revisions.get((newest.name, newest.fallback))
-    if target is None or newest.rollout.on_failure != "rollback":
+    if target is None or rollout.on_failure != "rollback":
         return None
     added = strict_only_in(newest, target)
     removed = strict_only_in(target, newest)

@@ -82,7 +82,9 @@ def revision_to_deploy(
     rollout = status if before and before.fallback else None
     fallback = wave_resolution.rollback_target(before, control, rollout)
     deployment = _with_waves(fleet, request, deployment, devices, fallback)
-    if before and before.version == deployment.fallback == 1:
+    if deployment.has_default_rollout and _skips_default_rollout(fleet, request):
+        deployment = replace(deployment, fallback=0)
+    if before and before.version == deployment.fallback == 1 and deployment.rollout:
         first = status or fleet.hub.get_rollout_status(before.name)[0]
         if first and first.units and all(each.bad for each in first.units):
             deployment = replace(deployment, fallback=0)  # nothing works to roll back to
@@ -96,12 +98,19 @@ def revision_to_deploy(
         has_other_waves = request.can_retry and before.rollout != deployment.rollout
         if has_other_waves and rollout_status.needs_other_waves(before, rollout):
             failure = "partial"
-        if not failure or (failure == "partial" and not request.can_retry):
+        waits_for_deploy = failure == "partial" or before.has_default_rollout
+        if not failure or (waits_for_deploy and not request.can_retry):
             return before, bool(failure)
     permissions.check_scope(fleet, deployment)
     _check_size(deployment)  # the waves have added names
     _check_conflicts(fleet, request, before, deployment, devices)
     return deployment, False
+
+
+def _skips_default_rollout(fleet: Fleet, request: DeployRequest) -> bool:
+    """Return whether a revision must be quick, or has no verified one to roll back to."""
+    is_unverified = fleet.snapshot.unverified_deployment(request.name) is not None
+    return request.is_temporary or request.is_now or is_unverified
 
 
 def _with_waves(

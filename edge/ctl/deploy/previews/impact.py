@@ -253,6 +253,8 @@ def _health_check_changed(inputs: ImpactInput, change: ReplicaChange) -> bool:
 
 def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a summary of the rollout settings, then each wave with its devices."""
+    if inputs.after.has_default_rollout and any(e.kind == "changed" for e in plan.changes):
+        yield "one device first; a failed replica rolls back, unless it has started on data"
     rollout = inputs.rollout_settings
     touched = [each for each in plan.changes if each.wave]
     if rollout is None or not touched:
