@@ -52,8 +52,6 @@ class LocalFolder:
     """Why the folder cannot be sent; "" if it can."""
     is_read_only: bool = False
     """Whether every service mounts the folder read-only, so that its volume has no newer data."""
-    is_required: bool = False
-    """Whether a ``problem`` fails a deploy that would create the volume empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

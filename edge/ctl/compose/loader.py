@@ -160,7 +160,7 @@ def _load(
         parsed = _to_manifest(result, file, files)
         parsed = manifest.with_seeds(parsed, lambda name: _read_seed(str(folder / name), files))
     parsed = folder_archives.archive_large_folders(parsed, "seeds", room)
-    return result, replace(parsed, local_folders=local_folders)
+    return result, replace(parsed, local_folders={**result.unsent_volumes, **local_folders})
 
 
 def _read_seed(name: str, files: ProjectFiles) -> FolderContents:
@@ -195,6 +195,8 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
         parsed,
         workloads=drafts,
         section=SERVICES_KEY,
+        has_implied_name=not result.has_written_name,
+        local_folders=result.unsent_volumes,
         swarm=result.swarm,
         reading=result.reading,
         reading_differences=result.reading_differences,

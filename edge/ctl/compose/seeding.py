@@ -2,14 +2,13 @@
 
 A seed is the initial content of a new volume.
 Seeds get the space that the rest of the deployment leaves, the smallest first; the others travel as
-images. For a folder that cannot be sent, `LocalFolder` says whether its volume may start empty.
+images. For a folder that cannot be sent, `LocalFolder` says why.
 """
 
 import copy
 import hashlib
 import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from errno import EFBIG
 from typing import Any, cast
 
 import msgspec
@@ -43,7 +42,6 @@ RESERVED_BYTES = 8 * KIB
 TOO_MANY_SECRETS = (
     f"too many of its files look secret (a service has at most {SECRETS_MAX} secrets)"
 )
-WEB_SITE_SUFFIXES = (".css", ".htm", ".html")
 Tables = dict[str, dict[str, Any]]
 
 
@@ -62,10 +60,6 @@ class _Candidate(Struct, frozen=True, kw_only=True):
     possible_keys: Mapping[str, str]
     """Unencrypted script → a name in it whose value may be a credential."""
     scripts: tuple[PlainWordScript, ...]
-
-
-class _UnencryptableError(OSError):
-    """A file looks secret, but cannot become a secret."""
 
 
 def without_seeds(result: ConversionResult) -> ConversionResult:
@@ -93,16 +87,13 @@ def choose_seeds(
         path = posixpath.normpath(posixpath.join(base, source))
         origins[volume] = at
         is_read_only = path not in result.writable_folders
-        is_content = is_read_only  # and not data, which a program can start without
         try:
             folder, skipped = files.read_folder(path)
-            is_content |= any(each.path.endswith(WEB_SITE_SUFFIXES) for each in folder.entries)
             candidates.append(_candidate(volume, source, folder, known, rules))
         except OSError as error:
-            is_required = not _may_start_empty(error, is_content=is_content)
-            local[volume] = LocalFolder(path, _explain(error), is_read_only, is_required)
+            local[volume] = LocalFolder(path, _explain(error), is_read_only)
             continue
-        local[volume] = LocalFolder(path, is_read_only=is_read_only, is_required=is_content)
+        local[volume] = LocalFolder(path, is_read_only=is_read_only)
         if skipped:
             why = "only files, folders and links within the project are sent"
             place = f"{at.node.file}:{at.node.line}"
@@ -124,10 +115,9 @@ def choose_seeds(
                 warning = describe_possible_keys(each.possible_keys)
                 notices.append(warning_line(f"{node.file}:{node.line}: {warning}"))
             continue
-        is_required = own.is_required or problem != TOO_MANY_SECRETS
         if each.secrets:
             problem += f"; {rules.format_public_advice(own.path)}"
-        local[each.volume] = LocalFolder(own.path, problem, own.is_read_only, is_required)
+        local[each.volume] = LocalFolder(own.path, problem, own.is_read_only)
     local = {volume: folder for volume, folder in local.items() if volume not in empty}
     scripts = (e for each in candidates if each.volume not in problems for e in each.scripts)
     result = replace(result, scripts=(*result.scripts, *scripts))
@@ -147,13 +137,6 @@ def _requested_seeds(result: ConversionResult) -> dict[str, tuple[str, YamlCurso
         for volume, source in table.get("seeds", {}).items():
             seeds[volume] = source, result.origins["workload", name, "seeds", volume]
     return seeds
-
-
-def _may_start_empty(error: OSError, *, is_content: bool) -> bool:
-    """Return whether a folder is one of those that the user is expected to fill by hand."""
-    if isinstance(error, _UnencryptableError):
-        return not is_content
-    return error.errno == EFBIG or _is_outside(error)
 
 
 def _is_outside(error: OSError) -> bool:
@@ -194,7 +177,7 @@ def _candidate(
             if listed:
                 raise OSError(f"{entry.path!r} cannot be encrypted ({limit})")
             problem = f"{entry.path!r} looks secret, but cannot be encrypted ({limit})"
-            raise _UnencryptableError(f"{problem}; {rules.format_public_advice(path)}")
+            raise OSError(f"{problem}; {rules.format_public_advice(path)}")
         name = _secret_name(volume, entry.path)
         secrets[name] = entry.path
         entries.append(FolderEntry(path=entry.path, mode=entry.mode, secret=name))

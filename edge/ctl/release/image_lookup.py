@@ -12,6 +12,7 @@ from edge.ctl.build import engine, hub_images
 from edge.ctl.build.local_images import LocalImage
 from edge.ctl.deploy.loading import image_defaults, images
 from edge.ctl.deploy.loading.project_folder import ProjectFolder
+from edge.ctl.deploy.previews.separations import other_mounts
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.registry.lookup import RegistryAccessError
@@ -94,13 +95,17 @@ class ReleaseImages:
         return hub_images.make_image(reference, [hub_images.describe_platform(image.index)])
 
     def check_volumes(self, running: Deployment, new: Mapping[str, Image]) -> None:
-        """Raise if an image drops a `VOLUME` path, because that would leave its data behind."""
+        """Raise if the update to a new image would leave the data of a `VOLUME` path behind."""
         after = grants.with_images(running, new).workloads
         for old, changed in zip(running.workloads, after, strict=True):
             if old.image == changed.image:
                 continue
             before = self._volume_paths(old)
             kept = self._volume_paths(changed)
+            if before and other_mounts.updates_overlap(running, changed):
+                problem = f"cannot release {old.name}: its new container starts beside the old one"
+                effect = f"without the data in {join_truncated(sorted(before))}"
+                raise ImageError(f'{problem}, {effect}; an operator must set order = "stop-first"')
             if before is None or kept is None:
                 problem = f"cannot compare the VOLUME paths of {old.name}'s old and new image"
                 self._fleet.ui.print_message(f"warning: {problem}")
@@ -162,4 +167,4 @@ class ReleaseImages:
         else:
             declared = resolver.fetch_image_volume_paths(dict.fromkeys(ids, image.reference), {})
         paths = images.volumes_by_workload(self._fleet, [workload], declared)
-        return set(paths.get(workload.name, ())) if len(declared) == len(ids) else None
+        return set(paths.get(workload.name, ())) if len(declared) == len({*ids}) else None

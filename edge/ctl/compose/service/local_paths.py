@@ -69,8 +69,6 @@ def _unknown_path(
             raise mount.at.error(f"{problem}; {elsewhere}")
         raise mount.at.error(f"cannot find {mount.source}: create the file, or remove this mount")
     yield from folders.as_volume(service, mount, name, has_content=is_outside)
-    if is_home:
-        yield Notice(f"{mount.source} is not sent from your home folder; {elsewhere}", mount.at)
 
 
 def _read_only_folder(

@@ -27,6 +27,7 @@ from edge.ctl.compose.service import (
 )
 from edge.ctl.compose.service.mounts import ComposeMount
 from edge.manifest.caches import CACHE_OPTION
+from edge.manifest.drafts import LocalFolder
 from edge.manifest.image_mounts import SUBPATH_ADVICE
 from edge.manifest.mounts import KERNEL_FOLDERS
 
@@ -140,6 +141,7 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
     """Translate a named volume."""
     declared = service.project.volumes.get(mount.source)
     is_cache = False
+    unsent = None
     if declared is not None and declared.is_map:
         is_cache = _is_cache(declared)
         if volume_drivers.has_driver(declared):
@@ -147,7 +149,11 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
                 raise declared.error("cannot mark a volume with a driver as a cache: remove one")
             yield from volume_drivers.translate_driver_volume(mount, declared)
             return
-        yield from _external_volume_notice(service, mount, declared)
+        external = declared.get("external")
+        if external and (external.is_map or external.as_bool()):
+            unsent = LocalFolder("", "it is `external`, but each deployment has its own volumes")
+        elif declared.get("name"):
+            yield _named_volume_notice(service, mount)
     if mount.subpath:
         raise mount.at.error("cannot mount a part of a volume (`subpath`): use a separate volume")
     if mount.has_nocopy:
@@ -155,7 +161,7 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
         yield Notice(f"{notice}; for an empty folder, mount a path of the device", mount.at)
     name = syntax.to_manifest_name(mount.source)
     yield mounts.volume_field(mount, name, is_cache=is_cache)
-    yield VolumeMapping(name, mount.source, mount.at)
+    yield VolumeMapping(name, mount.source, mount.at, unsent)
 
 
 def _is_cache(declared: YamlCursor) -> bool:
@@ -164,16 +170,11 @@ def _is_cache(declared: YamlCursor) -> bool:
     return at is not None and at.as_bool()
 
 
-def _external_volume_notice(
-    service: ComposeService, mount: ComposeMount, declared: YamlCursor
-) -> Iterator[Notice]:
-    """Yield a notice for an external or explicitly named volume: it starts empty."""
-    external = declared.get("external")
-    if declared.get("name") or (external and (external.is_map or external.as_bool())):
-        notice = f"{mount.source} is private to this deployment and starts empty"
-        dest = f"{service.project.name}/{service.workload}:{mount.target}"
-        command = f"edgectl cp FOLDER/. {shlex.quote(dest)}"
-        yield Notice(f"{notice}; fill it with: {command}", mount.at)
+def _named_volume_notice(service: ComposeService, mount: ComposeMount) -> Notice:
+    """Return the notice for a volume with ``name``, which Docker too creates if it is missing."""
+    notice = f"{mount.source} is private to this deployment and starts empty"
+    dest = f"{service.project.name}/{service.workload}:{mount.target}"
+    return Notice(f"{notice}; fill it with: edgectl cp FOLDER/. {shlex.quote(dest)}", mount.at)
 
 
 def _image_volume(at: YamlCursor) -> ManifestField:

@@ -13,6 +13,7 @@ from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.models import ManifestField, Translation, VolumeMapping, WarningNotice
 from edge.ctl.compose.service import host_paths, mounts, syntax
 from edge.ctl.compose.service.mounts import ComposeMount
+from edge.manifest.drafts import LocalFolder
 from edge.manifest.scalars import quote_value
 
 DEFAULT_DRIVERS = ("", "local", "default")
@@ -84,9 +85,9 @@ def _bound_folder(mount: ComposeMount, path: str) -> Iterator[Translation]:
     folder = posixpath.normpath(posixpath.join(path, mount.subpath))
     name = syntax.to_manifest_name(folder) or "folder"
     yield mounts.volume_field(mount, name)
-    yield VolumeMapping(name, folder, mount.at)
-    problem = f"{path} becomes the volume {name}, which starts empty"
-    yield WarningNotice(f"{problem}; to send its files, write {path}:{mount.target}", mount.at)
+    problem = f"a driver's folder is not sent, unlike the mount {path}:{mount.target}"
+    local = posixpath.normpath(posixpath.join(mount.at.node.folder, folder))
+    yield VolumeMapping(name, folder, mount.at, LocalFolder(local, problem))
 
 
 def _host_path(mount: ComposeMount, path: str, *, is_created: bool) -> Iterator[Translation]:

@@ -73,7 +73,7 @@ def check_outgrown_mounts(
 ) -> None:
     """Raise if an empty or old volume would replace a folder that is mounted now."""
     refusals = (_outgrown_mount_refusal(plan, inputs, *each) for each in sorted(local.items()))
-    if message := "\n".join(filter(None, refusals)):
+    if message := ". ".join(filter(None, refusals)):
         raise ConfigError(message)
 
 

@@ -6,10 +6,13 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from edge.ctl.fleet import prefetch
 from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.release.image_lookup import ReleaseImages
 from edge.ctl.waiting import watch
+from edge.errors import ImageError
 from edge.model import VolumeStatus
 from tests.support import deploying_site
 from tests.support.scripted_site import DB
@@ -136,10 +139,12 @@ def test_a_cache_may_be_left(site, settings):
     assert devices(site) == {DB: "n2"}
 
 
-def test_a_volume_that_was_filled_by_hand_may_replace_another(site):
+@pytest.mark.parametrize(("size", "code"), [(100, 0), (0, 1)])
+def test_a_volume_that_was_filled_by_hand_may_replace_another(site, size, code):
+    site.listed = {"n1": [{"deployment": "shop", "volume": "other", "size": size}]}
     start_database(site)
     site.report("n1", DB, volumes=(stored(), stored("other", slot="")))
-    assert deploy(site, *EDITS["volume"]) == 0
+    assert deploy(site, *EDITS["volume"]) == code
 
 
 def test_the_option_moves_the_replica_and_the_file_then_counts_as_unchanged(site):
@@ -265,6 +270,61 @@ def test_updates_do_not_overlap_on_an_anonymous_volume(site, settings):
 
 
 @pytest.mark.usefixtures("has_image_volume")
+def test_an_overlap_from_an_earlier_release_is_kept_and_listed_by_doctor(site):
+    settings = 'health = { tcp = ":80" }\norder = "start-first"\n'
+    assert deploy(site, settings, options="--leave-data") == 0
+    site.report("n1", DB, volumes=(stored(ANONYMOUS, from_image=True),))
+    assert (deploy(site, settings), site.revision.version) == (0, 1)
+    site.run("doctor -o json")
+    assert any("VOLUME" in str(e) for e in json.loads(site.out) if e["subject"] == "defaults")
+
+
+@pytest.mark.usefixtures("has_image_volume")
 def test_a_mistyped_path_does_not_hide_the_volume(site):
     start_database(site)
     assert_refused(site, deploy(site, 'volumes = ["data:/dta"]\n'))
+
+
+@pytest.mark.usefixtures("has_image_volume")
+def test_a_release_does_not_overlap_on_an_anonymous_volume(site):
+    settings = 'health = { tcp = ":80" }\norder = "start-first"\n'
+    assert deploy(site, settings, options="--leave-data") == 0
+    images = {"db": replace(site.revision.workloads[0].image, tag="2")}
+    with open_fleet() as fleet, pytest.raises(ImageError, match="/data"):
+        ReleaseImages(fleet).check_volumes(site.revision, images)
+
+
+def compose(site, text, folder="shop", image="db"):
+    Path(folder).mkdir(parents=True, exist_ok=True)
+    service = f"services:\n  db:\n    image: registry.example/{image}:1\n"
+    Path(folder, "compose.yaml").write_text(service + text)
+    return site.run(f"deploy {folder}/compose.yaml --yes")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "    volumes: [data:/data]\nvolumes: {data: {external: true}}\n",
+        "    volumes: [./data:/data]\n",
+        "    volumes: [../data:/data]\n",
+        "    volumes: [~/data:/data]\n",
+    ],
+)
+def test_compose_data_that_is_not_sent_needs_its_volume(site, text):
+    Path("shop/data").mkdir(parents=True)
+    with Path("shop/data/large").open("wb") as file:
+        file.truncate(65 * 2**20)
+    assert compose(site, text) == 1
+    assert "shop" not in site.ledger.deployments
+    assert re.search(r"edgectl cp .*--archive \S+ volume/shop/data@n1:/", site.err)
+    site.report("n2", volumes=(stored(slot=""),))
+    assert compose(site, text) == 0
+    assert devices(site) == {DB: "n2"}
+
+
+def test_a_folder_does_not_lend_its_name_to_another_project(site):
+    assert compose(site, "", "wiki/shop", "wiki") == 0
+    assert (compose(site, "", "photos/shop", "photos"), site.revision.version) == (1, 1)
+    assert "name:" in site.err
+    assert compose(site, "    command: [serve]\n", "copy/shop", "wiki") == 0
+    assert compose(site, "name: shop\n", "photos/shop", "photos") == 0

@@ -140,7 +140,7 @@ def find_overlapping_updates(
     """
     updated = {each.workload for each in changes if each.order == "start-first"}
     for name, paths in sorted(inputs.image_volumes.items()):
-        overlaps = is_manifest and _overlaps(inputs.after, inputs.new_workloads[name])
+        overlaps = is_manifest and updates_overlap(inputs.after, inputs.new_workloads[name])
         if paths and (overlaps or name in updated):
             yield Separation(
                 problem=f"an update of {name} starts the new container beside the old one, without"
@@ -157,12 +157,12 @@ def describe_refused_overlaps(
     own = (each for each in stored if each.deployment == deployment.name)
     names = {workload_of(each.slot) for each in own if each.from_image and not each.replaced}
     for workload in deployment.workloads:
-        if workload.name in names and _overlaps(deployment, workload):
+        if workload.name in names and updates_overlap(deployment, workload):
             why = "its updates overlap, and would leave the data in its image's VOLUME"
             yield f'{workload.name} is refused, because {why}; use order = "stop-first"'
 
 
-def _overlaps(deployment: Deployment, workload: Workload) -> bool:
+def updates_overlap(deployment: Deployment, workload: Workload) -> bool:
     """Return whether a workload's updates start first, even if it has anonymous volumes."""
     rollout = deployment.rollout
     if rollout is None or order.stops_for_image_volumes(rollout, workload.order):

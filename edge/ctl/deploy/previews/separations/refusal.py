@@ -6,6 +6,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from edge import control_labels, image_volumes
+from edge.ctl.deploy.fitting import empty_volumes
 from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning.planner import PlannedRevision
@@ -20,9 +21,10 @@ from edge.ctl.rollout import old_revisions
 from edge.documents import Deployment
 from edge.errors import RequestError
 from edge.model import Workload
-from edge.names import workload_of
+from edge.names import NodeName, workload_of
+from edge.placement import NodeView, volumes
 
-MAX_SHOWN = 5  # a per-device workload has one for each device
+MAX_SHOWN = 3  # a per-device workload has one for each device
 LEAVE_DATA_ADVICE = "To start without that data, which is not deleted, add --leave-data"
 
 
@@ -39,7 +41,11 @@ def find_separations(
         return ()
     before = planned.running or _deleted_revision(fleet, draft.impact_input)
     inputs = replace(draft.impact_input, before=before)
-    inputs = replace(inputs, image_volumes=_assume_unread_paths(fleet, request, inputs))
+    inputs = replace(
+        inputs,
+        nodes=_without_failed_copies(fleet, request, inputs),
+        image_volumes=_assume_unread_paths(fleet, request, inputs),
+    )
     change = DataChange(inputs=inputs, current=planned.current_nodes, placement=planned.placement)
     # `move`, `reattach` and `promote` decide about the data of the replicas that they name.
     named = {workload_of(row.slot) for row in request.arriving}
@@ -62,6 +68,27 @@ def _deleted_revision(fleet: Fleet, inputs: ImpactInput) -> Deployment | None:
             numbers = (row.version for row in fleet.hub.revisions(name) if not row.deleted)
             return old_revisions.fetch_unverified_revision(fleet, name, max(numbers, default=0))
     return None
+
+
+def _without_failed_copies(
+    fleet: Fleet, request: DeployRequest, inputs: ImpactInput
+) -> Mapping[NodeName, NodeView]:
+    """Return the devices without the empty volumes that an interrupted `edgectl cp` has left."""
+    name = inputs.after.name
+    added = volumes.all_data_volumes(inputs.after.workloads)
+    added -= volumes.all_named_volumes(inputs.old_workloads.values())
+    stored = (e for node in inputs.nodes.values() for e in node.volumes or ())
+    unused = {e.volume for e in stored if e.deployment == name and e.volume in added and not e.slot}
+    if not unused or (request.is_dry and not fleet.is_key_unlocked):
+        return inputs.nodes
+    rows = fleet.snapshot.status()
+    empty = {(name, e) for e in unused if empty_volumes.is_empty_everywhere(fleet, rows, name, e)}
+
+    def without_empty(node: NodeView) -> NodeView:
+        kept = (each for each in node.volumes or () if (each.deployment, each.volume) not in empty)
+        return replace(node, volumes=tuple(kept)) if node.volumes else node
+
+    return {key: without_empty(node) for key, node in inputs.nodes.items()}
 
 
 def _assume_unread_paths(
@@ -95,7 +122,7 @@ def with_leave_data(request: DeployRequest, separations: Sequence[Separation]) -
 def format_refusal(separations: Sequence[Separation]) -> str:
     """Return why a command is refused and what to do instead; "" without a separation."""
     lines = _truncate(f"{each.problem}; {each.remedy}" for each in separations)
-    return ".\n".join((*lines, LEAVE_DATA_ADVICE)) if lines else ""
+    return ". ".join((*lines, LEAVE_DATA_ADVICE)) if lines else ""
 
 
 def format_consequences(separations: Sequence[Separation]) -> list[str]:

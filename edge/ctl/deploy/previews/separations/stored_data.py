@@ -47,13 +47,16 @@ class DataChange(Struct, frozen=True, kw_only=True, dict=True):
         """Return the replicas whose data the new revision is expected to use."""
         inputs = self.inputs
         running = {workload_of(slot) for slot in self.current}
+        has_removal = bool(inputs.old_workloads.keys() - inputs.new_workloads.keys())
         owners = []
         for slot, name in {**self._last_devices(), **self.current}.items():
             old = inputs.older_workloads.get(slot, inputs.old_workloads.get(workload_of(slot)))
             if (node := inputs.nodes.get(name)) is None:
                 continue
             is_excluded = old and filters.eligible(old, site=node.site, labels=node.labels)
-            was_retired = workload_of(slot) in running or is_excluded
+            # An added workload continues one that this revision removes, not one from long ago.
+            is_superseded = old is None and has_removal
+            was_retired = workload_of(slot) in running or is_excluded or is_superseded
             if slot in self.current or slot in self.targets or not was_retired:
                 owners.append(DataOwner(slot=slot, node=node, workload=old))
         return tuple(sorted(owners, key=lambda each: slot_order(each.slot)))

@@ -119,12 +119,19 @@ def test_nested_mount_gets_a_notice(volumes, has_notice):
     assert ("become separate volumes" in conversion_notices(f"volumes: [{volumes}]")) == has_notice
 
 
-@pytest.mark.parametrize("fragment", ["external: true", "external: {name: a}", "name: a"])
-def test_external_volume_gets_a_notice_that_it_starts_empty(fragment):
+@pytest.mark.parametrize(
+    ("fragment", "is_unsent", "has_notice"),
+    [
+        ("external: true", True, False),
+        ("external: {name: a}", True, False),
+        ("name: a", False, True),
+        ("external: false", False, False),
+    ],
+)
+def test_only_an_external_volume_must_exist(fragment, is_unsent, has_notice):
     text = "services: {web: {image: a.b/c, volumes: ['d:/x']}}\nvolumes: {d: {SAID}}"
-    (notices,) = converted(text.replace("SAID", fragment)).notices
-    assert "d is private to this deployment and starts empty" in notices
-    assert not converted(text.replace("SAID", "external: false")).notices
+    result = converted(text.replace("SAID", fragment))
+    assert ("d" in result.unsent_volumes, bool(result.notices)) == (is_unsent, has_notice)
 
 
 @pytest.mark.parametrize(

@@ -153,3 +153,11 @@ def test_a_label_change_is_refused_only_for_data(has_data):
     current = placement.held([notes], {DB: "n1"})
     evicted = other_devices.find_evicted_replicas(nodes, relabelled, current, {"notes": notes})
     assert len([*evicted]) == has_data
+
+
+@pytest.mark.parametrize("is_rename", [False, True])
+def test_a_workload_that_was_removed_earlier_counts_unless_another_is_renamed(is_rename):
+    nodes = fleet({"n1": (named(), anonymous("notes/first.1"))})
+    new = [database("pg")] if is_rename else [database(), database("pg", volumes=())]
+    paths = {} if is_rename else {"pg": ("/data",)}
+    assert bool(find([database()], new, nodes, {DB: "n1"}, image_volumes=paths)) != is_rename
