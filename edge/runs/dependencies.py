@@ -24,6 +24,8 @@ STEP_CONDITIONS = frozenset({"done", "failed"})
 """The conditions that make a job a step of the job that it needs."""
 PLACEMENT_FIELDS = ("replicas", "every", "failover", "rejoin", "require", "prefer", "sites")
 """The workload fields that determine its placement."""
+STOP_SIGNAL_DELAY = 2.0
+"""Seconds in which a device drains a container's connections, and sends it its stop signal."""
 
 
 class Dependency(NamedTuple):
@@ -42,6 +44,11 @@ def parse_dependency(entry: str) -> Dependency:
 def direct_dependencies(workload: Workload) -> tuple[Dependency, ...]:
     """Return a workload's dependencies, on its own device and at its site."""
     return tuple(map(parse_dependency, (*workload.needs, *workload.site_needs)))
+
+
+def has_needs(workloads: Iterable[Workload]) -> bool:
+    """Return whether any of these workloads needs another."""
+    return any(each.needs or each.site_needs for each in workloads)
 
 
 def needed_at_site(workloads: Iterable[Workload]) -> set[str]:
@@ -117,6 +124,25 @@ def all_dependencies(workloads: Mapping[str, Workload], name: str) -> set[str]:
         seen |= more
         pending += more
     return seen - {name}
+
+
+def stop_waits(workloads: Mapping[str, Workload], name: str) -> dict[str, float]:
+    """Map each workload that needs the named one, even indirectly, to the seconds to wait for it.
+
+    That is its ``stop_after``, which begins only after the wait for its own dependants.
+    """
+    needed = {each: all_dependencies(workloads, each) for each in workloads}
+    dependants = (each for each in workloads if name in needed[each])
+    waits: dict[str, float] = {}
+    for dependant in sorted(dependants, key=lambda each: (-len(needed[each]), each)):
+        before = max((waits[each] for each in waits if dependant in needed[each]), default=0.0)
+        waits[dependant] = before + STOP_SIGNAL_DELAY + workloads[dependant].stop_after
+    return waits
+
+
+def longest_stop(workloads: Mapping[str, Workload], name: str) -> float:
+    """Return the most seconds that a workload takes to stop, with the wait for its dependants."""
+    return max(stop_waits(workloads, name).values(), default=0.0) + workloads[name].stop_after
 
 
 def count_dependencies(workloads: Mapping[str, Workload], name: str) -> int:

@@ -29,6 +29,11 @@ def pause_reason(replica: Replica, wall: float | None, containers: Iterable[Cont
     return f"paused until {schedule.format_local_time(opens, hours.zone)} {hours.zone} (`hours`)"
 
 
+def are_over(hours: Hours | None, wall: float | None) -> bool:
+    """Return whether a workload has operating hours, and the time is known to be outside them."""
+    return hours is not None and wall is not None and windows.began_at(_window(hours), wall) is None
+
+
 def has_known_start(replica: Replica, wall: float | None) -> bool:
     """Return whether the time is known at which a replica's operating hours next begin.
 

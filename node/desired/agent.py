@@ -94,6 +94,8 @@ class Agent:
     """The IDs of containers on Podman's network that are to be recreated on Tutti's."""
     evicted: Mapping[str, int] = field(default_factory=dict)
     """Replica ID → the revision that must not run, because it fills the disk."""
+    dependants_elsewhere: Mapping[str, bool] = field(default_factory=dict)
+    """``deployment/workload`` of each dependant on a neighbour → whether it is stopping there."""
     _desired: tuple[Replica, ...] | None = None
     """The desired replicas, cached until replicas, revisions or secrets change."""
     _unchanged: UnchangedReplicas | None = None

@@ -4,8 +4,10 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
+from edge.documents import Deployment
 from edge.model import ReplicaStatus, Workload
 from edge.placement import ports
+from edge.runs import dependencies
 from node.containers.actions import required_pulls
 from node.containers.replica import Container, Replica
 
@@ -24,6 +26,10 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     """See `RuntimeSnapshot.with_podman_ports`."""
     failed_runs: Mapping[str, int] = {}
     """Job replica ID → its `JobState.failed`."""
+    revisions: Mapping[str, Deployment] = {}
+    """Container ID → the revision that it runs, even if that has been deleted."""
+    awaiting_dependants: frozenset[str] = frozenset()
+    """The replicas that are to stop, but keep serving until their dependants have stopped."""
     is_complete: bool = False
     """False until Podman has been asked for the first time."""
 
@@ -50,6 +56,16 @@ class ObservedState(Struct, frozen=True, kw_only=True):
             return bool(workload.order and workload.ports)
         held = (port for each in self.containers if each.slot == slot for port in each.ports)
         return slot in self.with_podman_ports and ports.any_conflict(held, workload.ports)
+
+    def longest_stop(self) -> float:
+        """Return the most seconds that it takes to stop all containers in order."""
+        limits = (
+            dependencies.longest_stop(revision.workloads_by_name, each.workload)
+            for each in self.containers
+            if (revision := self.revisions.get(each.id))
+            if each.workload in revision.workloads_by_name
+        )
+        return max(limits, default=0.0)
 
     def last_finished_job_run(self, slot: str) -> int:
         """Return the number of a job's last finished run (`ReplicaStatus.ended`), or 0."""

@@ -95,6 +95,8 @@ class FailoverDecision(Struct, frozen=True, kw_only=True):
     """Replicas that may be stopped for an update now, each with its new revision."""
     stopping: frozenset[str] = frozenset()
     """The services that stop, and the jobs that do not start, because the device reboots."""
+    departing: frozenset[str] = frozenset()
+    """The replicas that this device hands over to neighbours, before a reboot or a shutdown."""
     data: DataDecision = field(default_factory=DataDecision)
     leaders: Mapping[str, LeaderState] = field(default_factory=dict)
     """By ``deployment/workload``. Devices without a replica have them too."""

@@ -19,7 +19,7 @@ from node.failover.models import FailoverOutcome
 from node.failover.power_cuts import PowerCutGuard
 from node.failover.revision_exchange import RevisionExchange
 from node.failover.state_machine import FailoverStateMachine
-from node.failover.update_permits import GossipSender
+from node.failover.update_permits import GossipPublisher, GossipSender
 from node.rollout.limits import ReplicaOwnership
 from node.rollout.older_releases.inferred_revisions import superseded_announcements
 
@@ -42,6 +42,7 @@ class FailoverDecisionBuilder(Struct, kw_only=True):
     view: Callable[[], MeshView]
     clock: Callable[[], float]
     _readiness: "ReadinessExchange | None" = None
+    _dependants: GossipPublisher | None = None
 
     def build(
         self,
@@ -73,10 +74,14 @@ class FailoverDecisionBuilder(Struct, kw_only=True):
             other_runs=self._other_runs(outcome.owned),
             notes={str(slot): each for slot, each in outcome.notes.items()},
             stopping=downtime.stopping(outcome.owned) if downtime else frozenset(),
+            departing=downtime.departing(outcome.owned) if downtime else frozenset(),
             data=data,
         )
         decision = self.edits.amend_decision(decision, outcome)
-        return replace(decision, readiness=self._exchange_readiness(data))
+        readiness = self._exchange_readiness(data)
+        if readiness is not None:
+            self._exchange_dependants()
+        return replace(decision, readiness=readiness)
 
     def _ownership(self, outcome: FailoverOutcome, data: DataDecision) -> ReplicaOwnership:
         me = self.failover.me
@@ -112,6 +117,14 @@ class FailoverDecisionBuilder(Struct, kw_only=True):
                     failed=history.failed, unsaved_until=history.unsaved_until, attempts=counts
                 )
         return runs
+
+    def _exchange_dependants(self) -> None:
+        """The result is not part of the decision, whose every change causes a report to the hub."""
+        from node.failover.running_dependants import exchange  # noqa: PLC0415 - memory
+
+        self._dependants = self._dependants or GossipPublisher(self.mesh)
+        agent = self.agent
+        agent.dependants_elsewhere = exchange(agent.observed, self._dependants, self.view())
 
     def _exchange_readiness(self, data: DataDecision) -> "SiteReadiness | None":
         """Return the state of the site's dependencies, or None if no revision has had any."""

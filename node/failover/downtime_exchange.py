@@ -6,6 +6,7 @@ import msgspec
 
 from edge.errors import StoreError
 from edge.names import Slot
+from edge.runs import dependencies
 from edge.util.rate_limit import RateLimit, TokenBucket
 from netmesh.view import NEVER_TIMESTAMP, MeshView
 from node.desired.agent import Agent
@@ -76,11 +77,17 @@ class DowntimeExchange:
 
         The ``owned`` replicas that can fail over keep running, and all others stop. A neighbour
         with an older release accepts no handover, so an early stop would only lengthen their
-        outage.
+        outage. A dependant always stops, because it must not outlive what it needs.
         """
         if not self.tracker.is_stopping:
             return frozenset()
-        return frozenset(self._agent.assigned.keys() - (set(owned) - self.inputs.held))
+        replicas = self._agent.replicas()
+        dependants = {e.slot for e in replicas if dependencies.direct_dependencies(e.workload)}
+        return frozenset(self._agent.assigned.keys() - (set(owned) - self.inputs.held - dependants))
+
+    def departing(self, owned: Collection[Slot]) -> frozenset[str]:
+        """Return those of the ``owned`` replicas that this device offers to its neighbours."""
+        return frozenset(filter(self.inputs.is_releasing, owned))
 
     def has_handover_ended(self, stuck: frozenset[Slot] = frozenset()) -> bool:
         """Return whether this device is shutting down, and has no more replicas to hand over.

@@ -88,6 +88,7 @@ class FailoverInputBuilder(Struct, kw_only=True):
             view=view,
             movable=movable,
             nodes=sick_devices.with_troubles(config.nodes, {**verdicts, self.failover.me: verdict}),
+            awaiting_dependants=agent.observed.awaiting_dependants,
             own_verdict=verdict,
             verdicts=verdicts,
             listed=config.listed,

@@ -14,8 +14,9 @@ from edge.errors import StoreError
 from edge.model import Condition, ReplicaStatus
 from edge.names import Slot
 from edge.quorum import quorum_size
+from edge.runs import dependencies
 from netmesh.view import Peer
-from node.containers.replica import Replica
+from node.containers.replica import Container, Replica
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
 from node.desired.site_decision import DataDecision, LeaderState
@@ -100,6 +101,8 @@ class _Candidate(Struct, kw_only=True):
     """The fence of the last answer that made the program the leader; 0 for none."""
     handover_at: float = -inf
     unfit_at: float = -inf
+    leaving_at: float = inf
+    """When the device began to hand its replicas over."""
     deadline: float | None = None
     """The deadline in the guard's file for this replica; None if there is no file."""
     unseen_since: float | None = None
@@ -388,6 +391,8 @@ class LeaderCoordinator:
             candidate.handover_at = -inf
         is_unwilling = inputs.is_leaving or bool(verdict.trouble) or not inputs.can_take_over
         process = alive[0].process_key if alive else ""
+        candidate.leaving_at = min(candidate.leaving_at, now) if inputs.is_leaving else inf
+        is_leaving = inputs.is_leaving and not self._is_needed(alive, now - candidate.leaving_at)
         return Local(
             process=process if observed.is_complete else None,
             report=report,
@@ -395,12 +400,33 @@ class LeaderCoordinator:
             is_healthy=is_healthy,
             is_eligible=is_fit and (is_healthy if report and report.copy is None else is_fresh),
             is_reluctant=is_unwilling or now < candidate.handover_at + RELUCTANCE_PERIOD,
-            is_leaving=inputs.is_leaving and self._has_quorum(inputs),
+            is_leaving=is_leaving and self._has_quorum(inputs),
             has_resigned=has_resigned and self._has_quorum(inputs),
             is_guarded=candidate.deadline is not None and self._has_guard_seen(candidate, now),
             history=data.histories.get(slot, 0),
             is_chosen=slot in data.chosen,
             saved_note=self._loop.store.leader_notes.get(candidate.election.name),
+        )
+
+    def _is_needed(self, containers: Iterable[Container], waited: float) -> bool:
+        """Return whether a leader's handover waits for a dependant that leaves this device too.
+
+        The dependant would otherwise find no leader for its last writes.
+        """
+        agent = self._agent
+        is_drained = agent.device_status().scheduling == "drained"
+        leaving = [
+            (each.deployment, each.workload)
+            for each in agent.observed.containers
+            if each.is_alive and (is_drained or "@" not in each.slot)
+        ]
+        return any(
+            waited < limit and (revision.name, name) in leaving
+            for each in containers
+            if (revision := agent.observed.revisions.get(each.id))
+            for name, limit in dependencies.stop_waits(
+                revision.workloads_by_name, each.workload
+            ).items()
         )
 
     def _has_quorum(self, inputs: FailoverInput) -> bool:

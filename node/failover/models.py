@@ -53,6 +53,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """Every failover-enabled replica of this site or assigned to this device."""
     nodes: Mapping[str, NodeView]
     """The scheduler's view of the site's devices, including this one, by device ID."""
+    awaiting_dependants: frozenset[str] = frozenset()
+    """See `ObservedState.awaiting_dependants`. Their leases are renewed until they stop."""
     own_verdict: Verdict = HEALTHY
     verdicts: Mapping[str, Verdict] = field(default_factory=dict)
     """The verdicts of the neighbours that are not healthy, by device ID."""

@@ -460,6 +460,9 @@ class FailoverStateMachine:
                 # Keep the other members' leases until they expire, because a new daemon may not
                 # have listed their containers yet.
                 in_use.update(group.members)
+        for slot in (each for each in held if each in inputs.awaiting_dependants):
+            holder = self.leasing.holders[slot]
+            wanted.setdefault(slot, DesiredLease(term=holder.term, lease=holder.lease))
         messages = self.leasing.step(wanted, frozenset(in_use), now)
         if self.leasing.held_leases(now).keys() - held:  # this device's own vote is a majority
             more, waits = self._step_leases(inputs, now)

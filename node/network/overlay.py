@@ -11,7 +11,9 @@ from msgspec.structs import replace
 from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.model import Port, Serve
-from edge.placement import ports
+from edge.names import deployment_of, workload_of
+from edge.placement import ports, slot_kinds
+from edge.runs import dependencies
 from edge.services import policy
 from netmesh import addresses, netlink
 from netmesh.mesh import seconds_since_boot
@@ -69,6 +71,9 @@ class OverlayNetwork:
         self._agent = agent
         self._mesh = mesh
         self._slot_owner = slot_owner
+        self._last_numbers: dict[str, int] = {}
+        self._last_owners: dict[str, str] = {}
+        """Replica ID → its last owner, for as long as a neighbour announces the replica."""
         identity = agent.device.identity
         self.tunnel_port = port + TUNNEL_PORT_OFFSET
         self._tunnel = WireGuardInterface(identity.device, identity.wireguard, self.tunnel_port)
@@ -119,7 +124,7 @@ class OverlayNetwork:
         """
         ledger = self._agent.ledger
         view = self._mesh.view
-        numbers = peers.device_subnet_numbers(ledger.plan)
+        numbers = self._subnet_numbers()
         number = numbers.get(ledger.me, 0)
         state = self._add_local_ports(state, deployments)
         self._announce(state, process_keys, is_known=bool(number))
@@ -144,7 +149,9 @@ class OverlayNetwork:
         self._is_connected = True
         self._check_forwarding(is_needed=True)
         view = self._mesh.view  # the owners are read now, so the gossip must not be older
-        remotes = peers.remote_replicas(numbers, view, self._slot_owner)
+        remotes = peers.remote_replicas(numbers, view, self._serving_device)
+        announced = {each.slot for each in remotes}
+        self._last_owners = {k: v for k, v in self._last_owners.items() if k in announced}
         self._has_all_remotes |= peers.has_heard_from_all(view, view.at - self._started_at)
         taken: Collection[Port] = ()
         if state.site_ports:
@@ -163,6 +170,36 @@ class OverlayNetwork:
             remote_gateways=[peers.device_address(each.number) for each in remote_peers],
             allowed_inbound=routes.allowed_inbound,
         )
+
+    def _subnet_numbers(self) -> dict[str, int]:
+        """Return the devices' subnet numbers, which the hub withdraws with a site's last service.
+
+        The previous numbers stay while containers stop in order, because those still use them.
+        """
+        ledger = self._agent.ledger
+        observed = self._agent.observed
+        numbers = peers.device_subnet_numbers(ledger.plan)
+        running = (observed.revisions.get(e.id) for e in observed.containers if e.is_alive)
+        outdated = (e for e in running if e and e != ledger.deployments.get(e.name))
+        if not numbers and any(dependencies.has_needs(each.workloads) for each in outdated):
+            members = {each.device for each in ledger.plan_members}
+            numbers = {k: v for k, v in self._last_numbers.items() if k in members}
+        self._last_numbers = numbers
+        return numbers
+
+    def _serving_device(self, slot: str) -> str:
+        """Return a replica's owner. Once its workload is stopped or deleted, that is the last one.
+
+        The replica still serves its dependants then, until they have stopped.
+        """
+        if owner := self._slot_owner(slot):
+            self._last_owners[slot] = owner
+            return owner
+        workload = policy.find_workload(
+            self._agent.ledger.deployments, f"{deployment_of(slot)}/{workload_of(slot)}"
+        )
+        is_active = workload is not None and slot_kinds.is_active(workload)
+        return "" if is_active else self._last_owners.get(slot, "")
 
     async def _connect_tunnels(self, number: int, links: tuple[TunnelPeer, ...]) -> None:
         """Configure the tunnels, and reset those to peers whose clock may have gone back."""

@@ -2,17 +2,20 @@
 
 An older revision counts while this device runs it, or a neighbour has recorded that it does. The
 revision numbers in the hub's failover plan never count. A revision without a rollout replaces all
-others at once.
+others at once, except that removed workloads stay while their containers stop in order.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.documents import Deployment
 from edge.names import deployment_of, workload_of
+from edge.placement import slot_kinds
 from edge.placement.replica_revisions import is_outgoing
 from edge.rollout.replacement import can_keep_container
+from edge.runs import dependencies
 from edge.services import mixed_revisions
 from node.desired.agent import Agent
 
@@ -44,6 +47,7 @@ class PolicyView(Struct, frozen=True, kw_only=True):
 
 def build_view(agent: Agent) -> PolicyView:
     newest = dict(agent.ledger.deployments.items())
+    newest |= _with_stopping_workloads(agent)
     deployments = dict(newest)
     outdated = set[tuple[str, str]]()
     local = _group(_local_revisions(agent))
@@ -54,6 +58,32 @@ def build_view(agent: Agent) -> PolicyView:
             deployments[name] = _merge(agent, revision, own, recorded.get(name, {}))
             outdated.update((name, each) for each in own if min(own[each]) < revision.version)
     return PolicyView(newest=newest, deployments=deployments, outdated=frozenset(outdated))
+
+
+def _with_stopping_workloads(agent: Agent) -> dict[str, Deployment]:
+    """Return the deployments whose removed workloads still run here, with those workloads added.
+
+    A dependant must reach what it needs until it has stopped, also after a deletion.
+    """
+    ledger = agent.ledger
+    extended = {}
+    for container in agent.observed.containers:
+        old = agent.observed.revisions.get(container.id)
+        newest = ledger.deployments.get(container.deployment)
+        if old is None or old is newest or not container.is_alive:
+            continue
+        if not dependencies.has_needs(old.workloads):
+            continue
+        if newest is None and old.name in ledger.deleted_at:
+            extended[old.name] = old
+        elif newest and not newest.fallback and newest.scope == old.scope:
+            active = [each for each in newest.workloads if slot_kinds.is_active(each)]
+            taken = {name for each in active for name in (each.name, *each.aliases)}
+            if container.workload not in taken:
+                removed = {each.name: each for each in old.workloads if each.name not in taken}
+                workloads = {**newest.workloads_by_name, **removed}
+                extended[old.name] = replace(newest, workloads=tuple(workloads.values()))
+    return extended
 
 
 def _merge(

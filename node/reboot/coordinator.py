@@ -184,6 +184,9 @@ class Coordinator(Struct, kw_only=True):
             if (blocker := await self._hand_over()) and not self.is_forced:
                 return blocker
             led = self._resign()
+            if any(each.workload.site_needs for each in self.failover.agent.replicas()):
+                # Their last writes need a leader.
+                await self._wait_for(partial(self._successor_blocker, led), SUCCESSOR_TIMEOUT)
             self.site.tracker.is_stopping = True
             self._step()
             await self._wait_for(self._stop_blocker, self._stop_timeout())
@@ -325,8 +328,7 @@ class Coordinator(Struct, kw_only=True):
         return next((f"{slot} is running" for slot in services), "")
 
     def _stop_timeout(self) -> float:
-        limits = (each.workload.stop_after for each in self.failover.agent.replicas())
-        return max(limits, default=0.0) + STOP_MARGIN
+        return self.failover.agent.observed.longest_stop() + STOP_MARGIN
 
     async def _busy_blocker(self) -> str:
         replicas = {each.slot: each for each in self.failover.agent.replicas()}

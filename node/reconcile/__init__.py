@@ -5,6 +5,7 @@
   for one replica. `perform` carries them out.
 * `holds` lists why a replica must wait or stop. It uses `start_order` for ``needs``, and
   `layout_edits` for a rename or a volume that moves between workloads.
+* `stop_order` delays a stop until the workloads that need the replica have stopped.
 * `health` turns probe results into a verdict, and `backoff` delays restarts.
 * `backends` chooses the containers that get connections.
 * `standby` prepares the containers of replicas that may fail over to this device.

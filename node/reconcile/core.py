@@ -18,6 +18,7 @@ from edge.documents import Deployment
 from edge.errors import StoreError, TemporaryError
 from edge.model import ReplicaStatus
 from edge.rollout import order
+from edge.runs import dependencies
 from edge.sickness import Cause
 from node.containers.actions import Action, ProvideSecrets, Start
 from node.containers.container_spec import HostSettings
@@ -56,6 +57,7 @@ from node.runs.scheduler import JobScheduler
 
 if TYPE_CHECKING:
     from node.reconcile.alert_gate import AlertGate
+    from node.reconcile.stop_order import StopOrder
 
 UPDATE_WINDOW_POLL_INTERVAL = 30.0
 """Seconds between checks whether a update window has opened or closed."""
@@ -106,6 +108,9 @@ class ReconcilerCore(Struct, kw_only=True):
     statuses: tuple[ReplicaStatus, ...] = ()
     history: RestartHistory = field(default_factory=dict)
     in_flight: InFlightActions = field(default_factory=InFlightActions)
+    shutting_down: frozenset[str] = frozenset()
+    """The deployments to stop, because the device shuts down."""
+    _stop_order: "StopOrder | None" = None
     _listed: ObservedState = field(default_factory=ObservedState)
     """The observed state of the last pass, without the corrections made since."""
     _listing_began: float = 0.0
@@ -199,6 +204,7 @@ class ReconcilerCore(Struct, kw_only=True):
         self.probes.track(replicas, self.snapshot.containers, self.host, now)
         observed = self._planner_input(desired, replicas, measured)
         plan = planner.plan_container_actions(replicas, observed, self.history, self.host, now)
+        plan = self._order_stops(plan, replicas, desired.site, now)
         self.history = plan.history
         self._readiness = plan.readiness
         plan = self._mark_unverified(current, plan)
@@ -302,6 +308,7 @@ class ReconcilerCore(Struct, kw_only=True):
             site=desired.site,
             held_updates=desired.held_updates,
             evicted=self.agent.evicted,
+            shutting_down=self.shutting_down,
             wall=self._wall,
         )
         blue = tuple(replace(each, holds=holds.holds(each, inputs)) for each in blue)
@@ -324,6 +331,39 @@ class ReconcilerCore(Struct, kw_only=True):
             has_failed=lambda revision: gates().has_revision_failed(revision),
         )
         return writers.with_holds()
+
+    def _order_stops(
+        self, plan: ReconcilePlan, replicas: Iterable[Replica], site: FailoverDecision, now: float
+    ) -> ReconcilePlan:
+        """Delay the stops of what others need. A sick or revoked device does not wait."""
+        revisions = self._container_revisions.values()
+        if self._stop_order is None and not any(
+            dependencies.has_needs(e.workloads) for e in revisions
+        ):
+            return plan
+        from node.reconcile.stop_order import StopOrder, StopOrderInput  # noqa: PLC0415 - memory
+
+        self._stop_order = self._stop_order or StopOrder()
+        agent = self.agent
+        status = agent.device_status()
+        is_urgent = agent.sickness.verdict.cause or status.is_revoked
+        local = frozenset(each.slot for each in self.snapshot.containers)
+        inputs = StopOrderInput(
+            observed=ObservedState(
+                containers=self.snapshot.containers,
+                revisions={} if is_urgent else self._container_revisions,
+                busy=self.in_flight.unsettled_replicas,
+                backends=self._listed.backends,
+            ),
+            replicas={each.key: each for each in replicas},
+            leased=site.leased,
+            departing=local if status.scheduling == "drained" else site.departing,
+            elsewhere=agent.dependants_elsewhere,
+            newest=agent.ledger.deployments,
+            site_stops=agent.site_stops(),
+            wall=self._wall,
+        )
+        return self._stop_order.apply(plan, inputs, now)
 
     def _track_active_hours(self, replicas: tuple[Replica, ...]) -> float | None:
         """Note when active hours next start or end; return the time, if it is needed and known."""
@@ -507,6 +547,8 @@ class ReconcilerCore(Struct, kw_only=True):
             backends=plan.backends,
             with_podman_ports=self.snapshot.with_podman_ports,
             failed_runs=self.runs.failed_runs(),
+            revisions=self._container_revisions,
+            awaiting_dependants=self._stop_order.waiting if self._stop_order else frozenset(),
             is_complete=True,
         )
 

@@ -21,6 +21,7 @@ from node.reconcile import start_order
 from node.reconcile.layout_edits import removed_workloads
 
 DATA_STOP_HOLD = "data-stop"
+SHUTDOWN_HOLD = "shutdown"
 EVICTION_REASON = "stopped because it fills the device's disk"
 
 
@@ -38,6 +39,8 @@ class HoldInput(Struct, frozen=True, kw_only=True):
     site: FailoverDecision = field(default_factory=FailoverDecision)
     held_updates: Mapping[str, HeldUpdate] = {}
     evicted: Mapping[str, int] = {}
+    shutting_down: Collection[str] = ()
+    """The deployments that the daemon stops, because the device shuts down."""
     wall: float | None = None
     """Unix time, or None if the clock is not set."""
 
@@ -68,6 +71,8 @@ def _outage_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
         yield Hold(DATA_STOP_HOLD, effect, reason)
     if replica.slot in inputs.site.stopping:
         yield Hold("reboot", effect, "the device is rebooting")
+    if replica.deployment in inputs.shutting_down:
+        yield Hold(SHUTDOWN_HOLD, effect, "the device is shutting down")
     leader = inputs.site.leaders.get(replica.full_workload_name)
     if leader and leader.is_stopping:
         yield Hold("handover", effect, "it no longer leads, and restarts as a standby")

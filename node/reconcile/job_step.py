@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.model import ReplicaStatus
 from node.containers.actions import Action, Stop, WipeSecrets
-from node.reconcile import backoff, next_step
+from node.reconcile import backoff, holds, next_step
 from node.reconcile.next_step import ReplicaStep, ReplicaStepInput
 from node.rollout.bake_time import HealthSample
 from node.rollout.crash_loops import CRASH_LOOP_THRESHOLD
@@ -78,10 +78,11 @@ def _stop_actions(inputs: ReplicaStepInput, job: JobState) -> tuple[Action, ...]
     """Return the action that stops a job that has exceeded its timeout or storage limit.
 
     After `edgectl stop --site`, a running job is allowed to finish. A job without a timeout is
-    stopped instead, because it might never finish.
+    stopped instead, because it might never finish. A shutdown stops every job.
     """
     current = inputs.current
-    reason = job.stop_reason or inputs.storage_violation
+    shutdown = (each.reason for each in inputs.replica.holds if each.code == holds.SHUTDOWN_HOLD)
+    reason = job.stop_reason or inputs.storage_violation or next(shutdown, "")
     if (run := inputs.replica.workload.run) and not run.has_timeout:
         reason = reason or _site_stop(inputs)
     if current is None or not current.is_running or not reason:

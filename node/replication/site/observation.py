@@ -347,7 +347,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             or not observed.busy.isdisjoint(e for e, w in spec.workloads.items() if w.run),
             problem=next((e.reason or e.state for e in failing if e.slot in services), ""),
             is_prepared=agent.could_start_replicas(spec.anchors),
-            stop_time=max((each.stop_after for each in spec.workloads.values()), default=0.0),
+            stop_time=sum(each.stop_after for each in spec.workloads.values()),
             start_time=max((each.start_period for each in checks), default=0.0),
         )
         local = self._with_revision(local, spec.unit.deployment)

@@ -145,7 +145,10 @@ class Device:
         agent = SimpleNamespace(
             replicas=lambda: [SimpleNamespace(slot=SLOT, workload=self.workload)],
             observed=SimpleNamespace(
-                containers=[self.container], healthy_revision=lambda _: 1, is_complete=True
+                containers=[self.container],
+                healthy_revision=lambda _: 1,
+                is_complete=True,
+                longest_stop=lambda: self.workload.stop_after,
             ),
             problems=self.problems,
             assigned={SLOT: None},

@@ -1,0 +1,172 @@
+"""Dependants stop before what they need, with the real commands in a simulated site."""
+
+from itertools import pairwise
+
+import pytest
+
+from edge.sim import network
+from edge.sim.device.runtime import SimRuntime
+from node.containers.actions import Stop
+from node.reboot.coordinator import Coordinator
+from tests.sim import north_and_south
+from tests.sim.commands import SERVICE, run
+from tests.sim.north_and_south import deploy, device_of, run_until, runs
+
+world = north_and_south.world
+CHAIN = ("till", "web", "db")
+STOP_SECONDS = {"till": 9.0, "web": 6.0, "db": 1.0}
+"""Together, the dependants take longer than the lease of a ``strict`` replica."""
+DATA = {"volumes": ["data:/data"]}
+REPLICATED = DATA | {"replicate": {"every": "10s"}}
+ON_DB = {"require": {"role": "db"}}
+SHAPES = {
+    "site": ({"every": "site", "failover": "none"} | ON_DB, {"every": "role=app"}, {}),
+    "strict": ({"every": "site", "failover": "strict"} | ON_DB, {"every": "role=app"}, {}),
+    "everywhere": ({"every": "*"}, {"every": "*"}, {}),
+    "together": ({"failover": "none"} | DATA, {"failover": "none"}, {"together": True}),
+    "replicated": (
+        {"failover": "available"} | REPLICATED,
+        {"failover": "available"},
+        {"together": True},
+    ),
+    "leader": ({"every": "*", "leader": {}}, {"every": "site"}, {}),
+    "beside": (
+        {"every": "site", "failover": "strict"} | ON_DB | REPLICATED,
+        {"every": "site"} | ON_DB,
+        {},
+    ),
+}
+
+
+@pytest.fixture
+def signals(world, monkeypatch) -> dict[tuple[str, str], float]:
+    """Make the containers slow to stop; return when each got its signal, by workload and device."""
+    received = {}
+    perform = SimRuntime.perform_action
+
+    def record(runtime, action, *arguments, **options):
+        if isinstance(action, Stop) and action.container in runtime.running:
+            container = runtime.running[action.container]
+            received[container.workload.name, container.node] = world.kernel.now
+            seconds = STOP_SECONDS[container.workload.name]
+            monkeypatch.setattr(SimRuntime, "_stop_duration", lambda *_, **__: seconds)
+        return perform(runtime, action, *arguments, **options)
+
+    monkeypatch.setattr(SimRuntime, "perform_action", record)
+    return received
+
+
+def deploy_chain(world, shape: str, **common) -> None:
+    db, dependant, settings = SHAPES[shape]
+    workloads = {
+        "db": SERVICE | db | common,
+        "web": SERVICE | dependant | common | {"needs": ["db"]},
+        "till": SERVICE | dependant | common | {"needs": ["web"]},
+    }
+    assert deploy(world, workloads, settings) == 0
+    if shape == "beside":  # no group, but on one device
+        assert run(world, "node label n2 role=db") == 0
+    world.run_for(30)
+
+
+def assert_order(world, signals, node: str = "") -> None:
+    """Check that each workload got its signal soon after its dependants had ended."""
+    run_until(world, lambda: any(name == "db" and node in {"", at} for name, at in signals))
+    for dependant, needed in pairwise(CHAIN):
+        stopped = (e for e in runs(world, dependant) if (dependant, e.node) in signals)
+        ends = [e.ended_at for e in stopped if node in {"", e.node}]
+        first = min(at for (name, e), at in signals.items() if name == needed and node in {"", e})
+        assert ends
+        assert None not in ends
+        assert max(ends) <= first < max(ends) + 3
+
+
+@pytest.mark.parametrize(
+    ("shape", "command"),
+    [
+        ("site", "delete shop --yes"),
+        ("site", "stop shop --yes"),
+        ("site", "stop shop --site north"),
+        ("strict", "delete shop --yes"),
+        ("strict", "stop shop --yes"),
+        ("leader", "stop shop --yes"),
+        ("together", "stop shop --yes"),
+        ("together", "move shop --to TARGET"),
+        ("replicated", "move shop --to TARGET"),
+    ],
+)
+def test_a_command_stops_a_chain_from_its_end(world, signals, shape, command):
+    deploy_chain(world, shape)
+    target = "n3" if device_of(world, "db").name != "n3" else "n2"
+    assert run(world, command.replace("TARGET", target)) == 0
+    assert_order(world, signals)
+
+
+@pytest.mark.parametrize("shape", ["everywhere", "together", "replicated", "beside"])
+def test_a_drain_stops_a_chain_from_its_end(world, signals, shape):
+    deploy_chain(world, shape)
+    node = device_of(world, "db").name
+    assert run(world, f"node drain {node}") == 0
+    assert_order(world, signals, node)
+
+
+@pytest.mark.parametrize("shape", ["replicated", "beside"])
+def test_a_handover_stops_a_chain_from_its_end(world, signals, shape):
+    deploy_chain(world, shape)
+    device = device_of(world, "db")
+    device.daemon.failover.leave()
+    assert_order(world, signals, device.name)
+    run_until(world, lambda: all(runs(world, each)[-1].node != device.name for each in CHAIN))
+
+
+@pytest.mark.parametrize("shape", ["together", "everywhere"])
+def test_a_reboot_stops_a_chain_from_its_end(world, signals, shape):
+    deploy_chain(world, shape)
+    device = device_of(world, "db")
+    coordinator = Coordinator(failover=device.daemon.failover, prober=None, purpose="reboot")
+    done = coordinator.failover.thread.spawn(lambda: coordinator.begin(reboots=True, seconds=60))
+    run_until(world, done.done)
+    assert done.result() == ""
+    assert_order(world, signals, device.name)
+    assert not any(e.is_running and e.node == device.name for e in world.container_runs)
+
+
+def test_the_end_of_operating_hours_stops_a_chain_from_its_end(world, signals):
+    deploy_chain(world, "site", hours={"opens": "*/3 * * * *", "lasts": "2m"})
+    run_until(world, lambda: all(any(e.is_running for e in runs(world, name)) for name in CHAIN))
+    signals.clear()
+    assert_order(world, signals)
+
+
+def test_a_dependant_that_stays_is_not_awaited(world, signals):
+    deploy_chain(world, "beside")
+    began_at = world.kernel.now
+    assert run(world, "move shop/db --to n2") == 0
+    assert list(signals) == [("db", "n1")]
+    assert signals["db", "n1"] < began_at + 10
+
+
+def test_a_dependant_that_misses_the_stop_is_awaited_for_its_stop_after(world, signals):
+    workloads = {
+        "db": SERVICE | {"every": "site", "failover": "none"} | ON_DB,
+        "web": SERVICE | {"every": "role=app", "needs": ["db"], "stop_after": "20s"},
+    }
+    assert deploy(world, workloads, {}) == 0
+    world.run_for(30)
+    for name in ("n2", "n3"):
+        world.nodes[name].daemon.agent.is_wiped = True  # it ignores all documents
+    began_at = world.kernel.now
+    run(world, "delete shop --yes")
+    run_until(world, lambda: signals)
+    assert 20 <= signals["db", "n1"] - began_at < 25
+
+
+def test_an_expired_lease_ends_the_wait(world, signals):
+    deploy_chain(world, "strict")
+    run(world, "stop shop --site north --timeout 2s")
+    (db,) = runs(world, "db")
+    assert db.is_running
+    world.network.cut_links(network.links_between_groups(["n1"], ["n2", "n3", network.BROKER]))
+    cut_at = world.kernel.now
+    run_until(world, lambda: not db.is_running)
+    assert db.ended_at <= cut_at + db.workload.lease
