@@ -101,6 +101,8 @@ def parser() -> argparse.ArgumentParser:
         ("events", _events, "show this device's event log"),
         ("renew", _renew, "renew this device's certificate now"),
         ("leave", _leave, "move replicas to other devices at this site before a shutdown"),
+        ("shutdown", _shutdown, "stop dependants before what they need, and exit (for systemd)"),
+        ("forwarding", _forwarding, "allow or block routing between the physical networks"),
         ("promote", _promote, "start a replicated workload from this device's copy of its data"),
         ("import", _import, "update this site from an offline bundle"),
         ("guard", _guard, "run the watchdog that stops replicas with expired leases (for systemd)"),
@@ -115,6 +117,9 @@ def parser() -> argparse.ArgumentParser:
     leave.add_argument("--within", type=float, default=60.0, help="timeout in seconds (default 60)")
     text = "file with the HTTP proxy (default /etc/tutti/proxy.toml)"
     commands.choices["renew"].add_argument("--proxy-file", type=Path, metavar="FILE", help=text)
+    text = "with auto, routing is allowed only if a sysctl file in /etc turns forwarding on"
+    modes = ("allow", "block", "auto")
+    commands.choices["forwarding"].add_argument("mode", nargs="?", choices=modes, help=text)
     promote = commands.choices["promote"]
     promote.add_argument("volume", metavar="DEPLOYMENT/VOLUME", help="a volume of the workload")
     promote.add_argument("--empty", action="store_true", help="start even without a copy")
@@ -402,6 +407,24 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
     remaining = [each["slot"] for each in site.get("slots", ()) if each["mine"]]
     replicas = ", ".join(remaining) or "all replicas"
     raise ConfigError(f"cannot hand over {replicas} to other devices in time; see edge-node status")
+
+
+def _shutdown(_options: argparse.Namespace, config: Settings) -> int:
+    pid = status.daemon_pid(config.run)
+    os.kill(pid, signal.SIGPWR)
+    while status.is_daemon_running(pid):  # the daemon limits its own wait
+        time.sleep(HANDOVER_POLL_INTERVAL)
+    return 0
+
+
+def _forwarding(options: argparse.Namespace, config: Settings) -> int:
+    from node.network import forwarding
+
+    routed = sorted(forwarding.configure(config.state, options.mode))
+    text = f"allowed for {' and '.join(routed)}" if routed else "blocked"
+    is_json = options.output == "json"
+    print(json.dumps({"routed": routed}) if is_json else f"routing between networks is {text}")
+    return 0
 
 
 def _promote(options: argparse.Namespace, config: Settings) -> int:

@@ -14,6 +14,7 @@ from random import Random
 
 from edge.errors import StoreError
 from edge.names import Slot
+from edge.runs import dependencies
 from netmesh.mesh import seconds_since_boot
 from node import status
 from node.containers import private_folders
@@ -34,6 +35,7 @@ from node.failover import restarts
 from node.failover.service import FailoverService
 from node.functions.triggers import FunctionTriggers
 from node.host_checks import HostChecks
+from node.network.forwarding import ForwardingGuard
 from node.network.link_checks import RelayBudget
 from node.network.manager import NetworkManager
 from node.network.monitor import NetworkMonitor
@@ -62,6 +64,9 @@ THREAD_SWITCH_INTERVAL = 0.001
 """Seconds that the mesh waits for a busy thread, several times per datagram; 5 ms by default."""
 RESTART_SIGNAL = signal.SIGINT
 """The unit's ``RestartKillSignal=``. An older daemon gets it in an upgrade, and exits cleanly."""
+SHUTDOWN_POLL_INTERVAL = 0.1  # seconds
+SHUTDOWN_MARGIN = 10.0
+"""Seconds that Podman gets to stop the containers in a shutdown, beyond their ``stop_after``."""
 
 
 def run(device: Device, settings: Settings, started_at: float) -> int:
@@ -102,6 +107,8 @@ class _Daemon:
         self.runtime = PodmanRuntime(settings.podman, self.host, private, device.decrypt_secrets)
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
         self.network.dns.on_lan_status = self.report_due.set
+        self.forwarding = ForwardingGuard(self.agent, settings, seconds_since_boot)
+        self.network.on_ruleset_change = self.forwarding.handle_ruleset_change
         self.services: ServiceRegistry = ServiceRegistry(self, Exchange(settings))
         self.custom_metrics.load_recorder = self.services.readings.load
         self.failover: FailoverService = self._build_failover()
@@ -137,7 +144,7 @@ class _Daemon:
         """Run all tasks until a signal ends them."""
         signals: asyncio.Queue[int] = asyncio.Queue()
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
+        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGPWR):
             loop.add_signal_handler(number, signals.put_nowait, number)
         self.failover.open()
         self.services.wake("startup")
@@ -147,6 +154,7 @@ class _Daemon:
         await self.runtime.preload_client_library()  # or the first deploy would wait for imports
         gc.freeze()  # later collections skip the modules
         gc.set_threshold(GC_THRESHOLD)
+        await self.forwarding.start()
         await self.network.create_nftables_table(self.settings.hooks)
         await self.host_checks.check_at_startup()
         self.reporter.count_start()
@@ -165,6 +173,7 @@ class _Daemon:
                     self.failover.run(self.hub),
                     self.network.run(),
                     network_monitor.run(),
+                    self.forwarding.run(),
                     self.functions.run(),
                     self.host_checks.run(),
                     self.reporter.run(),
@@ -192,9 +201,33 @@ class _Daemon:
     async def _wait_for_exit(self, signals: asyncio.Queue[int], started_at: float) -> None:
         await asyncio.sleep(0)  # the first step of each task belongs to the start
         grace = restarts.grace_period(seconds_since_boot() - started_at)
-        if await signals.get() == RESTART_SIGNAL and not os.isatty(0):  # Ctrl-C is a stop
+        received = await signals.get()
+        if received == RESTART_SIGNAL and not os.isatty(0):  # Ctrl-C is a stop
             systemd.extend_timeout(restarts.EXIT_TIMEOUT)
             await self.failover.prepare_restart(grace)
+        elif received == signal.SIGPWR:
+            await self._stop_in_order(signals)
+
+    async def _stop_in_order(self, signals: asyncio.Queue[int]) -> None:
+        """Handle `edge-node shutdown`: stop the deployments with ``needs``, until another signal.
+
+        systemd stops the other containers afterwards, all at once.
+        """
+        observed = self.agent.observed
+        ordered = frozenset(
+            each.name
+            for each in observed.revisions.values()
+            if dependencies.has_needs(each.workloads)
+        )
+        self.reconciler.core.shutting_down = ordered
+        self.wakeup.request_container_refresh()
+        deadline = self.clock() + observed.longest_stop() + SHUTDOWN_MARGIN
+        while signals.empty() and self.clock() < deadline:
+            if not any(
+                e.is_alive and e.deployment in ordered for e in self.agent.observed.containers
+            ):
+                return
+            await asyncio.sleep(SHUTDOWN_POLL_INTERVAL)
 
     def clock(self) -> float:
         return seconds_since_boot()
@@ -253,6 +286,7 @@ class _Daemon:
             networks=str(state / "network"),
             files=str(state / "files"),
             outputs_folder=str(state / "handed"),
+            is_unit=self.settings.guard == "unit",
             debian=system_file.read_debian_release(),
         )
 

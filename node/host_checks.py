@@ -11,6 +11,7 @@ from edge.errors import EdgeError
 from edge.model import SystemInfo
 from edge.services import firewalls
 from netmesh.mesh import seconds_since_boot
+from node.containers import parent_cgroup
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
@@ -163,7 +164,23 @@ class HostChecks(Struct, kw_only=True):
             if problem:
                 await asyncio.sleep(PODMAN_RECHECK_INTERVAL)
             else:
+                await self._limit_memory()
                 await self.reconciler.observation_failed.wait()
+
+    async def _limit_memory(self) -> None:
+        """Limit the memory of all containers together, if the kernel can."""
+        parent = self.runtime.cgroup_parent
+        if not parent or "memory" in self.agent.facts.unlimited:
+            return
+        limit = parent_cgroup.memory_limit(self.agent.facts.memory)
+        try:
+            await asyncio.to_thread(parent_cgroup.set_memory_limit, parent, limit)
+        except EdgeError as error:
+            summary = f"cannot keep containers from using all memory: {error}"
+            advice = f"on {self.agent.device.name}: repair the cgroup {parent}; restart edge-node"
+            self.agent.problems.report("memory-reserve", summary, advice, is_limitation=True)
+        else:
+            self.agent.problems.resolve("memory-reserve")
 
     def _set_image_folder(self, store: Path) -> None:
         """Record the image folder, whose disk is checked before a pull."""

@@ -100,18 +100,18 @@ def status_with_age(status: dict[str, Any], now: float) -> dict[str, Any]:
     """
     written = status.get("written_at")
     age = None if written is None else round(max(0.0, now - written), 1)
-    return {**status, "age": age, "running": _is_running(int(status.get("pid", 0)))}
+    return {**status, "age": age, "running": is_daemon_running(int(status.get("pid", 0)))}
 
 
 def daemon_pid(run: Path) -> int:
     """Return the daemon's PID; raise `ConfigError` if it is not running."""
     pid = int(read(run).get("pid", 0))
-    if not _is_running(pid):
+    if not is_daemon_running(pid):
         raise ConfigError(f"edge-node is not running (runtime folder {run}); start it first")
     return pid
 
 
-def _is_running(pid: int) -> bool:
+def is_daemon_running(pid: int) -> bool:
     try:
         command_line = Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:

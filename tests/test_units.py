@@ -25,6 +25,7 @@ HIGHEST_EXPOSURE = {
     "edge-node.service": 2.9,
     "edge-guard.service": 1.0,
     "edge-leave.service": 0.9,
+    "edge-shutdown.service": 0.9,
     "edge-wireguard@.service": 2.1,
     "edge-upgrade.service": 1.3,
     "edge-replication.service": 2.1,

@@ -47,12 +47,14 @@ LAN_DNS_QUERY: Packet = {
 FORWARD_RULES = (f"ip saddr {CONTAINER_NETWORK}", f"ip daddr {CONTAINER_NETWORK}")
 INPUT_RULES = tuple(f'iifname "{e}*" ip saddr {CONTAINER_NETWORK}' for e in ("tt", "wgt"))
 SAVE_IPTABLES = "netfilter-persistent save"
+DOCKER_SYSCTL_FILE = "/etc/sysctl.d/90-tutti-docker.conf"
+"""Unlike other sysctl files that turn forwarding on, it does not make the device a router."""
 ALLOW_CONTAINERS_COMMANDS = {
     "Docker": (
         f"iptables -I DOCKER-USER -s {CONTAINER_NETWORK} -j ACCEPT",
         f"iptables -I DOCKER-USER -d {CONTAINER_NETWORK} -j ACCEPT",
         # Docker sets its drop policy only if it has to enable forwarding itself.
-        "echo net.ipv4.ip_forward=1 >/etc/sysctl.d/90-ip-forward.conf",
+        f"echo net.ipv4.ip_forward=1 >{DOCKER_SYSCTL_FILE}",
     ),
     "ufw": (
         f"ufw route allow from {CONTAINER_NETWORK}",

@@ -129,6 +129,8 @@ class HostSettings(Struct, frozen=True, kw_only=True):
     """The folder for the output that workflow steps pass to later steps."""
     networks: str = ""
     """The folder of each container's /etc/hosts and /etc/resolv.conf."""
+    is_unit: bool = False
+    """Whether the daemon runs in the sandbox of its systemd unit."""
     debian: int = 0
     """The Debian release of the device's image; 0 for a packaged device."""
 

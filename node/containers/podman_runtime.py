@@ -30,6 +30,7 @@ from node.containers import (
     log_rotation,
     masked_paths,
     mounted_images,
+    parent_cgroup,
     podman_api,
     processes,
     secret_mounts,
@@ -117,6 +118,8 @@ class PodmanRuntime:
         self._private = private or PrivateFolders()
         self._store: Path | None = None
         self._registries: Mapping[str, Any] = {}
+        self.cgroup_parent = ""
+        """The cgroup of new containers; known once Podman has answered `info`."""
         self._api = PodmanApi(url)
         self._exits = ExitTracker(self._api)
         self._host = host
@@ -411,6 +414,7 @@ class PodmanRuntime:
         own = map(info["store"].get, ("graphRoot", "runRoot", "volumePath"))
         self._private.add(*filter(None, own))
         self._registries = info.get("registries") or {}
+        self.cgroup_parent = parent_cgroup.choose_parent(info, is_unit=self._host.is_unit)
         self._store = Path(info["store"]["graphRoot"])
         self._images.set_folder(self._store)
         return info
@@ -612,6 +616,7 @@ class PodmanRuntime:
         )
 
     def _create(self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]) -> tuple[str, ...]:
+        spec = {**spec, "cgroup_parent": self.cgroup_parent}
         request = PodmanRequest("POST", "/containers/create", body=self._ipv6_network.join(spec))
         try:
             answer = self._api.send_request(request)

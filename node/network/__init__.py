@@ -6,6 +6,7 @@
 * Service discovery through /etc/hosts and DNS: `dns`.
 * The overlay network between devices: `overlay`, `peers`, `wireguard` and
   `tunnel_epochs`; between sites: `gateways`.
+* No routing between the device's physical networks: `forwarding` and `forwarding.nft`.
 * `manager` keeps all of these up to date. The veth pairs of containers are created in
   `node.containers.network`.
 * During a rollout, `policy_view` chooses the revisions that define names, ports and policy, and

@@ -28,9 +28,9 @@ NLMSG_ERROR = 2
 NFPROTO_INET = 1
 NFTA_TABLE_NAME = 1
 NETLINK_HEADER = struct.Struct("=IHHII")
-TABLE_NAME_BYTES = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
-GET_TABLE_REQUEST = struct.Struct("=IHH8xB3xHH8s")
-"""Message length, type and flags; table family; length, type and value of the name attribute."""
+CONTAINERS_TABLE = nft_table.TABLE_NAME.rpartition(" ")[2]
+GET_TABLE_REQUEST = struct.Struct("=IHH8xB3xHH")
+"""Message length, type and flags; table family; length and type of the name that follows."""
 NETLINK_REPLY = struct.Struct("=4xH10xi")
 """Message type and, in an error message, the negative error number."""
 NETLINK_RECEIVE_BYTES = 64 * KIB
@@ -100,13 +100,14 @@ class Firewall:
                     return
 
 
-def is_table_missing() -> bool:
-    """Return whether Tutti's table is missing from the kernel; may raise `RuntimeFailure`."""
-    header = (GET_TABLE_REQUEST.size, NFT_MSG_GETTABLE, NLM_F_REQUEST, NFPROTO_INET)
-    name = (4 + len(TABLE_NAME_BYTES), NFTA_TABLE_NAME, TABLE_NAME_BYTES)
+def is_table_missing(table: str = CONTAINERS_TABLE) -> bool:
+    """Return whether an ``inet`` table is missing from the kernel; may raise `RuntimeFailure`."""
+    name = table.encode() + b"\0"
+    padded = name + bytes(-len(name) % 4)
+    header = (GET_TABLE_REQUEST.size + len(padded), NFT_MSG_GETTABLE, NLM_F_REQUEST, NFPROTO_INET)
     try:
         with open_netlink(NETLINK_NETFILTER, 0) as kernel:
-            kernel.send(GET_TABLE_REQUEST.pack(*header, *name))
+            kernel.send(GET_TABLE_REQUEST.pack(*header, 4 + len(name), NFTA_TABLE_NAME) + padded)
             reply = kernel.recv(NETLINK_RECEIVE_BYTES)
     except OSError as error:
         raise RuntimeFailure(f"cannot query nftables: {error}") from error

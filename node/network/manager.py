@@ -106,6 +106,8 @@ class NetworkManager:
         self._helpers: frozenset[str] = frozenset()
         self.before_routing: Callable[[ContainerEndpoint], None] = lambda _: None
         """Called with a container that is about to start, in time for `hold_connections`."""
+        self.on_ruleset_change: Callable[[], None] = lambda: None
+        """Called when any nftables table has changed."""
         self._routes_applied = asyncio.Event()
         self._missing_veth: frozenset[str] = frozenset()
         """The process keys of running containers that had no veth pair at the last check."""
@@ -343,6 +345,7 @@ class NetworkManager:
     def _on_nftables_change(self) -> None:
         self._firewall.discard_events()
         self._ruleset_changed.set()
+        self.on_ruleset_change()
 
     async def _restore_after_flushes(self) -> None:
         """Write the last table again whenever another program has deleted it.
@@ -488,7 +491,10 @@ class NetworkManager:
         agent = self._agent
         slots = (*agent.assigned, *(each.slot for each in agent.ledger.plan_slots))
         routes = {}
-        for key in {(deployment_of(each), workload_of(each)) for each in slots if "@" in each}:
+        keys = {(deployment_of(each), workload_of(each)) for each in slots if "@" in each}
+        # A removed workload keeps its leader until its dependants have stopped.
+        keys |= {(deployment_of(each), workload_of(each)) for each in agent.site_decision.leaders}
+        for key in keys:
             name = "/".join(key)
             workload = policy.find_workload(self._policy.deployments, name)
             state = agent.site_decision.leaders.get(name)

@@ -511,6 +511,9 @@ NETWORKING_PARTS = {
         integration("network_faults serving_container port_switch address_swap host_network"),
         NETWORK,
     ),
+    "forwarding": Part(
+        5, "routing between a device's networks", integration("forwarding"), ("node/network",)
+    ),
     "network-trials": Part(
         15,
         "changes of a device's proxy: right, wrong, and with a power cut",
@@ -582,6 +585,12 @@ DEVICE_HEALTH_PARTS = {
         "planned reboots, and the system's journal",
         integration("reboot journal"),
         ("node/reboot",),
+    ),
+    "stop-order": Part(
+        8,
+        "dependants stop before what they need; the memory limit of all containers",
+        integration("stop_order memory_reserve"),
+        ("node/reconcile", "node/network", "node/containers"),
     ),
 }
 
@@ -892,6 +901,10 @@ DEBIAN_PARTS = {
         stock(13, "sick_device"),
         ("node/systemd", "node/disk", "node/reboot", "node/remote", "node/upgrade"),
     ),
+    "stock-12-shutdown": Part(
+        15, "shutdown and forwarding under systemd on Debian 12", stock(12, "shutdown"), PACKAGES
+    ),
+    "stock-13-shutdown": Part(15, "the same on Debian 13", stock(13, "shutdown"), PACKAGES),
     "stock-12-events": Part(25, "soak events on Debian 12", stock(12, "soak"), PACKAGES),
     "stock-13-events": Part(25, "the same on Debian 13", stock(13, "soak"), PACKAGES),
     "debian-install-12": Part(

@@ -25,6 +25,7 @@ BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 MAIN_PIDS = "systemctl show -p MainPID --value edge-node edge-guard"
 USE_UP_MEMORY = "for i in $(seq 45); do dd if=/dev/zero bs=24M count=1 | sleep 600 & done; wait"
 """Each process is smaller than the daemon, which the kernel would therefore kill first."""
+CGROUP_MANAGER_FILE = "/etc/containers/containers.conf.d/cgroup-manager.conf"
 DISK_FAULTS = {
     "ext4-error": (
         "mount -o remount,errors=remount-ro / && echo test >/sys/fs/ext4/vda/trigger_fs_error",
@@ -111,12 +112,22 @@ def test_a_read_only_disk_raises_the_alert_and_a_reboot_ends_it(till: Device, fa
     check_reboot(till, boot_id)
 
 
-def test_a_container_that_uses_up_the_memory_spares_daemon_and_guard(till: Device) -> None:
+@pytest.mark.parametrize("manager", ["cgroupfs", "systemd"])
+def test_a_container_that_uses_up_the_memory_spares_daemon_and_guard(
+    till: Device, manager: str
+) -> None:
+    """The containers' cgroup runs out of memory, and not the device."""
+    till.write(CGROUP_MANAGER_FILE, f'[engine]\ncgroup_manager = "{manager}"\n')
+    old = till.container("till")
+    till.run(f"systemctl stop edge-node && podman rm -f -t 0 {old} && systemctl stop podman")
+    till.run("dmesg -C && systemctl start edge-node")
+    (container,) = till.wait(lambda: till.containers("till"), "a new container")
     pids = till.run(MAIN_PIDS)
-    container = till.container("till")
     till.run(f"podman exec -d {container} sh -c '{USE_UP_MEMORY}'")
-    till.wait(lambda: till.succeeds("dmesg | grep 'CONSTRAINT_NONE.*libpod-'"), "an OOM kill")
-    till.run(f"systemctl kill --signal=KILL libpod-{container}.scope || :")
+    till.wait(lambda: till.succeeds("dmesg | grep 'oom-kill:.*libpod-'"), "an OOM kill")
+    print(till.run("free -m; cat /proc/pressure/memory; dmesg | grep oom-kill: | head -3"))
+    till.run(f"podman kill {container} || :")
+    assert not till.succeeds("dmesg | grep CONSTRAINT_NONE")
     assert till.run(MAIN_PIDS) == pids
     till.wait(lambda: till.can_fetch("till", "till", "http://127.0.0.1/"), "the replica restarts")
     till.wait(lambda: is_healthy(till), "the replica is healthy")

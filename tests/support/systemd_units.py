@@ -9,7 +9,7 @@ UNITS = {
     "edge-guard.service": ROOT / "node/systemd/edge-guard.service",
     "edge-leave.service": ROOT / "node/systemd/edge-leave.service",
 }
-ON_DEMAND = ("edge-wireguard@.service", "edge-replication.service")
+ON_DEMAND = ("edge-wireguard@.service", "edge-replication.service", "edge-shutdown.service")
 ALL_UNITS = {**UNITS, **{name: ROOT / "node/systemd" / name for name in ON_DEMAND}}
 """The manual has a table of directives only for those in `UNITS`."""
 IMAGE = ROOT / "firmware-images/common/tree/usr/lib/systemd/system"

@@ -1,0 +1,25 @@
+"""The cgroup of all containers, and its memory limit."""
+
+import pytest
+
+from edge.util.units import GIB, MIB
+from node.containers import parent_cgroup
+
+
+@pytest.mark.parametrize(("memory", "limit"), [(256 * MIB, 192 * MIB), (GIB, 832 * MIB)])
+def test_a_small_device_reserves_less_memory(memory, limit):
+    assert parent_cgroup.memory_limit(memory) == limit
+
+
+@pytest.mark.parametrize("is_unit", [False, True])
+@pytest.mark.parametrize("manager", ["systemd", "cgroupfs"])
+def test_the_parent_is_a_slice_only_with_the_systemd_manager(manager, is_unit):
+    """Podman refuses to create the container otherwise."""
+    parent = parent_cgroup.choose_parent({"host": {"cgroupManager": manager}}, is_unit=is_unit)
+    assert parent
+    assert parent.endswith(".slice") == (manager == "systemd")
+
+
+def test_rootless_podman_keeps_its_default():
+    info = {"host": {"cgroupManager": "systemd", "security": {"rootless": True}}}
+    assert not parent_cgroup.choose_parent(info, is_unit=True)
