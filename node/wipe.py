@@ -26,6 +26,7 @@ from node.device import device, systemd
 from node.device.state_files import StateFolder
 from node.device.store import ROOT_FILE, StateStore
 from node.images.garbage_collection import PULLED_IMAGES_FILE
+from node.network import forwarding
 from node.remote.stream import run_in_background
 from node.remote.wipe_handler import WIPE_FILE
 from node.replication.engine import jobs
@@ -36,6 +37,7 @@ KEPT_FILES = (
     device.TRUST_ANCHOR_FILE,
     device.CERTIFICATE_FILE,
     device.KEYS_FILE,
+    forwarding.CHOICE_FILE.name,
     files.FORMAT_FILE,
     ROOT_FILE.name,
     WIPE_FILE.name,

@@ -26,6 +26,7 @@ from node.boot import host_warnings, selftest
 from node.containers.container_spec import FLEET_LABEL
 from node.device import nft, proxy_store
 from node.device.device import has_enrolled, joined_fleet_name
+from node.network import forwarding
 from node.settings import DEFAULT_SETTINGS_FILE, UPDATER_FOLDER, Settings
 
 PROGRAM = "edge-node"
@@ -96,6 +97,7 @@ def install(options: InstallOptions) -> int:
     if reload:
         runner.print_progress(APPARMOR_STEP_DESCRIPTION)
         selftest.reload_apparmor_profiles()
+    forwarding.prepare_installation(options.settings)
     runner.print_progress(SELFTEST_STEP_DESCRIPTION)
     selftest.run_selftest_container()
     if blocker := firewalls.blocking_firewall(nft.list_ruleset()):

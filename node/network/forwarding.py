@@ -11,13 +11,14 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from edge.errors import ConfigError, EdgeError
+from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.install import oci_hook
 from edge.services.firewalls import DOCKER_SYSCTL_FILE
 from edge.util import files
 from edge.util.async_events import wait_for_event
 from netmesh import netlink
 from node.desired.agent import Agent
+from node.device.device import has_enrolled
 from node.device.state_files import StateFile, StateFolder
 from node.network import commands, firewall, forwarding_rules, link_monitor
 from node.network.forwarding_rules import FAMILIES, TABLE_NAME, Family, Forwarding, Mode
@@ -74,6 +75,34 @@ def configure(state: Path, mode: Mode | None) -> set[Family]:
     return routed
 
 
+def prepare_installation(settings: Settings) -> None:
+    """Make the first choice and load the table, before the test container turns forwarding on."""
+    state = StateFolder(settings.state)
+    if state.exists(CHOICE_FILE.name) or has_enrolled(settings.state):  # then the daemon decides
+        return
+    choice = Forwarding(inherited=_enabled_by_others(settings) if len(_networks()) > 1 else ())
+    settings.state.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
+    state.save(CHOICE_FILE, choice)
+    with suppress(RuntimeFailure):  # the daemon reports it
+        load_table(find_routed(choice))
+
+
+def _networks() -> list[str]:
+    names = dict(socket.if_nameindex())
+    return forwarding_rules.connected_networks(netlink.read_network_state(), names)
+
+
+def _enabled_by_others(settings: Settings) -> tuple[Family, ...]:
+    """Return the IP versions whose forwarding is on, unless Tutti has turned it on."""
+    with suppress(RuntimeFailure):
+        if not firewall.is_table_missing(TABLE_NAME):
+            return ()
+    if (settings.run / ENABLED_MARKER).exists():
+        return ()
+    values = {each: files.read_small_file_or_empty(KERNEL_SYSCTLS[each]) for each in FAMILIES}
+    return tuple(family for family, value in values.items() if value.strip() == "1")
+
+
 class ForwardingGuard:
     """Follows the device's interfaces and configuration, and reports whether it is a router."""
 
@@ -120,11 +149,7 @@ class ForwardingGuard:
         """Return the IP versions that were forwarded without this table."""
         if self._agent.device.store.saved_boot_number():
             return FAMILIES  # release 0.6.0 forwards both, and an image's upgrade reboots
-        is_own = (self._settings.run / ENABLED_MARKER).exists()
-        if is_own or not firewall.is_table_missing(TABLE_NAME):
-            return ()
-        values = {each: files.read_small_file_or_empty(KERNEL_SYSCTLS[each]) for each in FAMILIES}
-        return tuple(family for family, value in values.items() if value.strip() == "1")
+        return _enabled_by_others(self._settings)
 
     def _choose(self, networks: Sequence[str]) -> Forwarding:
         """Return the saved choice. The first one keeps a device that is a router working."""
@@ -142,8 +167,7 @@ class ForwardingGuard:
         problems = self._agent.problems
         device = self._agent.device.name
         try:
-            names = dict(socket.if_nameindex())
-            networks = forwarding_rules.connected_networks(netlink.read_network_state(), names)
+            networks = _networks()
             routed = find_routed(self._choose(networks))
             self._loaded = await asyncio.to_thread(load_table, routed, self._loaded)
         except (EdgeError, OSError) as error:

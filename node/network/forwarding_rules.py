@@ -71,7 +71,7 @@ def connected_networks(state: NetworkState, names: Mapping[int, str]) -> list[st
 
 def render_elements(routed: Collection[Family], physical: Collection[int]) -> str:
     """Return the nft commands that fill the sets of `forwarding.nft`."""
-    sets = {
+    sets: dict[str, Collection[str]] = {
         "routed": sorted(routed),
         "physical": [str(each) for each in sorted(physical)],
         "same": [f"{each} . {each}" for each in sorted(physical)],

@@ -58,8 +58,8 @@ class StopOrder(Struct):
         """Return the plan without the stops that must wait."""
         stopped = {chain.key: _stopped_containers(chain, inputs) for chain in plan.chains}
         self._since = {key: self._since.get(key, now) for key in stopped if stopped[key]}
-        ending = {each.slot for containers in stopped.values() for each in containers}
-        ending |= inputs.observed.busy | inputs.departing
+        ending = {*inputs.observed.busy, *inputs.departing}
+        ending.update(each.slot for containers in stopped.values() for each in containers)
         delayed: dict[str, list[Container]] = {}
         reasons: dict[str, str] = {}
         for key, since in self._since.items():

@@ -162,8 +162,8 @@ class Device:
         return any(self.succeeds(f"podman exec {each} {fetch}") for each in containers)
 
     def assert_has_no_overlay_network(self) -> None:
-        """Check that the kernel has no table, interface or route of Tutti."""
-        assert "tutti" not in self.run("nft list tables")
+        """Check that the kernel has no table, interface or route for Tutti's containers."""
+        assert "table inet tutti" not in self.run("nft list tables").splitlines()
         assert not re.search(rf": ({INTERFACE_PREFIX}|tt\d)", self.run("ip link"))
         assert not self.run(f"ip route show table all root {OVERLAY_NETWORK}")
 

@@ -1,5 +1,7 @@
 """Under the real units, a shutdown stops dependants first, and a boot never makes a router."""
 
+import pytest
+
 from tests.stock.device import Device
 
 ORDER = """\
@@ -48,6 +50,28 @@ def reaches(device: Device, address: str) -> bool:
     return device.succeeds(probe)
 
 
+def test_nothing_is_routed_between_a_bond_and_a_vlan_even_before_the_daemon_runs(
+    guest: Device, request: pytest.FixtureRequest
+) -> None:
+    """If this file runs alone, Tutti is installed on a device that has both networks."""
+    guest.run(f"set -e; {TWO_NETWORKS}")
+    device: Device = request.getfixturevalue("device")
+    try:
+        device.wait(lambda: reaches(device, "172.31.1.1"), "the bond is up")
+        assert not reaches(device, "172.31.2.2")
+        device.run("edge-node forwarding allow")
+        assert reaches(device, "172.31.2.2")
+        device.run("edge-node forwarding auto; systemctl stop edge-node; nft flush ruleset")
+        device.run("echo 0 >/proc/sys/net/ipv4/ip_forward")
+        device.run("systemctl set-environment EDGE_NODE_UPLINK=invalid")
+        device.run("systemctl start edge-node || :")
+        assert device.run("cat /proc/sys/net/ipv4/ip_forward") == "1"
+        assert not reaches(device, "172.31.2.2")
+    finally:
+        device.run("systemctl unset-environment EDGE_NODE_UPLINK; systemctl restart edge-node")
+        device.run("ip link delete uplink; ip netns delete net1; ip netns delete net2")
+
+
 def test_a_shutdown_stops_the_application_before_its_database(device: Device) -> None:
     device.run("mkdir -p /srv/order")
     device.deploy(ORDER)
@@ -67,23 +91,3 @@ def test_a_shutdown_stops_the_application_before_its_database(device: Device) ->
         device.wait(lambda: len(device.containers("order")) == 2, "both start again")
     finally:
         device.delete("order")
-
-
-def test_nothing_is_routed_between_a_bond_and_a_vlan_even_before_the_daemon_runs(
-    device: Device,
-) -> None:
-    device.run(f"set -e; {TWO_NETWORKS}")
-    try:
-        device.wait(lambda: reaches(device, "172.31.1.1"), "the bond is up")
-        assert not reaches(device, "172.31.2.2")
-        device.run("edge-node forwarding allow")
-        assert reaches(device, "172.31.2.2")
-        device.run("edge-node forwarding auto; systemctl stop edge-node; nft flush ruleset")
-        device.run("echo 0 >/proc/sys/net/ipv4/ip_forward")
-        device.run("systemctl set-environment EDGE_NODE_UPLINK=invalid")
-        device.run("systemctl start edge-node || :")
-        assert device.run("cat /proc/sys/net/ipv4/ip_forward") == "1"
-        assert not reaches(device, "172.31.2.2")
-    finally:
-        device.run("systemctl unset-environment EDGE_NODE_UPLINK; systemctl restart edge-node")
-        device.run("ip link delete uplink; ip netns delete net1; ip netns delete net2")
