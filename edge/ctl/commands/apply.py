@@ -113,17 +113,8 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         fleet_name = fleet.context.fleet
         if not adopt and (why := changeset.ownership_conflict(change, manifest_folder)):
             raise ConfigError(f"cannot apply {folder} to fleet {fleet_name!r}: {why}")
-        drafts = change.changed_deploys
-        for draft in drafts:
-            submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
-            submission.check_can_wait_while_busy(draft)
-            advice = "choose a device with `require` under x-edge in the Compose file"
-            confirmation.confirm_data_location(draft, is_yes=yes, advice=advice)
-            confirmation.check_repeated_jobs(draft, is_yes=yes)
-            if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
-                terminal.print_message(warning)
-            for warning in draft.plan.warnings:
-                terminal.print_message(f"warning: {draft.plan.name}: {warning}")
+        for draft in change.changed_deploys:
+            _check_deploy(draft, allow_unplaced=allow_unplaced, is_yes=yes)
         for warning in change.label_warnings:
             terminal.print_message(f"warning: {warning}")
         _confirm_changes(change, fleet_name, is_yes=yes)
@@ -191,6 +182,19 @@ def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     for path, entry in mounted.items():
         local_folders.write_entry(into / path, entry)
         terminal.print_message(f"{into / path}")
+
+
+def _check_deploy(draft: PreparedDeploy, *, allow_unplaced: bool, is_yes: bool) -> None:
+    """Raise if a revision must not be signed, and print its warnings."""
+    submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
+    submission.check_can_wait_while_busy(draft)
+    advice = "choose a device with `require` under x-edge in the Compose file"
+    confirmation.confirm_data_location(draft, is_yes=is_yes, advice=advice)
+    confirmation.check_repeated_jobs(draft, is_yes=is_yes)
+    if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
+        terminal.print_message(warning)
+    for warning in draft.plan.warnings:
+        terminal.print_message(f"warning: {draft.plan.name}: {warning}")
 
 
 def _confirm_changes(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:

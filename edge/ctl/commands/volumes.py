@@ -257,7 +257,7 @@ def promote(  # noqa: PLR0913 - one for each option
             prepared = volumes_promote.prepare_promotion(fleet, request, node)
         else:
             prepared = volumes_replace.prepare_version(fleet, request, node, version)
-        volumes_promote.confirm(prepared.notes, f"promote {name}", is_yes=yes)
+        volumes_promote.confirm(prepared.effects, f"promote {name}", is_yes=yes)
         volumes_promote.promote(fleet, prepared, timeout)
         source = prepared.request.source
         ends_loss = source.kind == "backup" if source else empty

@@ -53,6 +53,12 @@ class PreparedPromotion(Struct, frozen=True, kw_only=True):
     is_reattach: bool = False
     """Whether the device has nothing to do, because the replica only returns to its volumes."""
 
+    @property
+    def effects(self) -> tuple[str, ...]:
+        """Return the lines that the user must see before the confirmation."""
+        repeated = self.draft.repeated_jobs if self.draft else ""
+        return (*self.notes, repeated) if repeated else self.notes
+
 
 def fetch_volume_revision(
     fleet: Fleet, volume: VolumeRequest, node: str
@@ -120,7 +126,6 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     draft = None
     if workload.failover == "none" and replica.node != node:
         draft = reattach.prepare_reassignment(fleet, replica.slot, node, problem)
-        notes += filter(None, [draft.repeated_jobs])
     return PreparedPromotion(
         request=request,
         node=node,

@@ -107,7 +107,7 @@ def replace_volume(fleet: Fleet, archive: Path, name: str, *, is_yes: bool) -> N
     notes = [f"the data in {row.name} is set aside; it may be newer than {archive}"]
     if others := sorted(unit.volumes - {volume.volume}):
         notes.append(f"the workload's other volumes stay as they are: {join_truncated(others)}")
-    volumes_promote.confirm([*notes, *prepared.notes], f"replace {row.name}", is_yes=is_yes)
+    volumes_promote.confirm([*notes, *prepared.effects], f"replace {row.name}", is_yes=is_yes)
     upload = RestoreVolumeRequest(
         deployment=volume.deployment,
         volume=volume.volume,
@@ -196,7 +196,6 @@ def _prepare(
             )
             if is_restore:
                 notes.append("run-once jobs run again on the restored data")
-            notes += filter(None, [draft.repeated_jobs])
     return PreparedPromotion(
         request=request,
         node=node,

@@ -15,7 +15,7 @@ from edge.ctl.deploy.loading.images import ManifestImages
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
 from edge.ctl.deploy.planning import planner, secret_changes, site_exceptions
 from edge.ctl.deploy.planning.planner import PlannedRevision
-from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
+from edge.ctl.deploy.previews import builder, manifest_warnings, repeated_jobs, seed_plan
 from edge.ctl.deploy.previews.layout_edits import remounts
 from edge.ctl.deploy.previews.plan import without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
@@ -176,7 +176,8 @@ def _draft_with_data_check(
 def _draft_revision(fleet: Fleet, request: DeployRequest) -> tuple[PlannedRevision, PreparedDeploy]:
     request = site_exceptions.with_holds(fleet, request)
     planned = planner.plan_revision(fleet, request)
-    return planned, builder.build_preview(fleet, request, planned)
+    draft = builder.build_preview(fleet, request, planned)
+    return planned, repeated_jobs.add_warning(draft, planned, fleet.snapshot)
 
 
 def _mounts_other_volumes(draft: PreparedDeploy) -> bool:

@@ -39,9 +39,7 @@ from edge.ctl.secrets import targets
 from edge.documents import Deployment, SiteNetwork
 from edge.model import Workload
 from edge.names import workload_of
-from edge.runs import dependencies
 from edge.status.revision_diff import diff_revisions
-from edge.util.text_utils import join_truncated
 
 
 def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision) -> PreparedDeploy:
@@ -115,10 +113,7 @@ def _add_running_changes(plan: DeployPlan, planned: PlannedRevision) -> DeployPl
         return plan
     after = overrides.without_records(planned.deployment)
     parts = diff_revisions(overrides.without_records(running), after)
-    workloads = after.workloads_by_name
-    jobs = join_truncated(e for e in workloads if dependencies.is_run_once_job(e, workloads))
-    without_changes = f"has the same settings, but runs {jobs} again" if jobs else "changes nothing"
-    changes = brief_text.summarise_changes(parts) or without_changes
+    changes = brief_text.summarise_changes(parts) or "changes nothing"
     note = f"compared with the running revision {running.version}, this {changes}"
     if not parts and running.lets_sites_wait and any(e.kind == "changed" for e in plan.changes):
         note += ", except at the sites that still wait for it"

@@ -1,14 +1,27 @@
 """Finds the finished run-once jobs that a device with release 0.6.0 would run again."""
 
+from msgspec.structs import replace
+
 from edge import control_labels
 from edge.ctl.deploy.planning.planner import PlannedRevision
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.snapshot import Snapshot
 from edge.names import workload_of
 from edge.placement import slot_kinds
 from edge.util.text_utils import join_truncated
 
 
-def describe_repeated_jobs(planned: PlannedRevision, snapshot: Snapshot) -> str:
+def add_warning(
+    draft: PreparedDeploy, planned: PlannedRevision, snapshot: Snapshot
+) -> PreparedDeploy:
+    """Return the deploy with its `repeated_jobs`, for which commands require confirmation."""
+    if warning := _describe_repeated_jobs(planned, snapshot):
+        plan = replace(draft.plan, warnings=(warning, *draft.plan.warnings))
+        return replace(draft, plan=plan, repeated_jobs=warning)
+    return draft
+
+
+def _describe_repeated_jobs(planned: PlannedRevision, snapshot: Snapshot) -> str:
     """Return which jobs an older device would repeat although no program changes, or ""."""
     new = planned.deployment
     if planned.running is None or new is planned.before or not any(e.run for e in new.workloads):
