@@ -30,6 +30,7 @@ SHAPES = {
         {"together": True},
     ),
     "leader": ({"every": "*", "leader": {}}, {"every": "site"}, {}),
+    "leader-everywhere": ({"every": "*", "leader": {}}, {"every": "*"}, {}),
     "beside": (
         {"every": "site", "failover": "strict"} | ON_DB | REPLICATED,
         {"every": "site"} | ON_DB,
@@ -106,6 +107,13 @@ def test_a_command_stops_a_chain_from_its_end(world, signals, shape, command):
 def test_a_drain_stops_a_chain_from_its_end(world, signals, shape):
     deploy_chain(world, shape)
     node = device_of(world, "db").name
+    assert run(world, f"node drain {node}") == 0
+    assert_order(world, signals, node)
+
+
+def test_a_drained_leader_leads_until_the_local_dependants_have_stopped(world, signals):
+    deploy_chain(world, "leader-everywhere")
+    node = world.nodes["n1"].daemon.agent.site_decision.leaders["shop/db"].node
     assert run(world, f"node drain {node}") == 0
     assert_order(world, signals, node)
 
