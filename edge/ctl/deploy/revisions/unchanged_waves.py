@@ -23,9 +23,9 @@ def count_unchanged_waves(old: Deployment, new: Deployment, hosts: Iterable[Node
     A device counts as changed if any workload that it is eligible for changes, whether or not a
     replica is on it now. ``hosts`` are the devices to check.
     """
+    old, new = (replace(e, workloads=finished_jobs.without_labels(e.workloads)) for e in (old, new))
     if new.rollout is None or new.fallback != old.version:
         return 0
-    old, new = (replace(e, workloads=finished_jobs.without_labels(e.workloads)) for e in (old, new))
     if (old.together, old.scope) != (new.together, new.scope) or old.workloads == new.workloads:
         return 0
     wave_of = finder(new.name, new.rollout)
