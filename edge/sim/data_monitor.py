@@ -1,6 +1,7 @@
 """Checks which data the replicas run with, against the rows that `DataOracle` has recorded.
 
-* ``empty-start``: a replica started without data, although a copy exists.
+* ``empty-start``: a replica started without data, although a copy exists, or although its own rows
+  are on another device and no operator has given them up.
 * ``outdated-start``: a device that had learned of a later owner started from its old volume.
 * ``unreported``: a replica lacks copied rows that a reachable device has, and nothing alerts.
 """
@@ -9,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import permutations
 
+from edge import control_labels
 from edge.names import Slot, deployment_of, workload_of
 from edge.placement import data_moves
 from edge.sim.device.node import SimDevice
@@ -43,6 +45,8 @@ class DataMonitor:
     """Promoted with ``--empty``. That allows one empty start, on any device, as the data moves."""
     _restored: set[tuple[str, SiteVolume]] = field(default_factory=set)
     """Device and volume, from a restore of the disk until the next start."""
+    _given_up_at: dict[str, float] = field(default_factory=dict)
+    """When each device was last seen revoked, or with a label that ``--leave-data`` sets."""
     _unreported_since: dict[tuple[str, SiteVolume, str], float] = field(default_factory=dict)
     """By the replica's device, the volume, and the device that has the missing rows."""
 
@@ -61,8 +65,14 @@ class DataMonitor:
         """Check the volumes of a container before its first write."""
         for volume, mounted in self.nodes[run.node].mounted_volumes(run).items():
             run.volume_identities |= {mounted.identity}
+            if _is_cache(run, volume):
+                continue
             if not self._writers:
                 self.oracle.kernel.after(POLL_INTERVAL, self._poll)
+            holder = self._find_abandoned_rows(run, volume) if mounted.files.is_empty else ""
+            if holder and volume not in self._emptied:
+                text = f"{run.slot} has no data in {volume}, but {holder} has"
+                self.oracle.report(run.node, "empty-start", text)
             self._writers.setdefault(volume, []).append(run)
             is_promoted = (run.node, volume) in self._promoted
             self._promoted.discard((run.node, volume))
@@ -78,6 +88,32 @@ class DataMonitor:
                 text = f"{run.slot} uses the old {volume}, although a later owner was known"
                 self.oracle.report(run.node, "outdated-start", text)
 
+    def _find_abandoned_rows(self, run: ContainerRun, volume: SiteVolume) -> str:
+        """Return the other device that has a replica's last unreplicated rows, or "".
+
+        Rows that an operator has given up do not count.
+        """
+        writes = (e for e in reversed(self.oracle.writes) if e.run.slot == run.slot)
+        last = next((e for e in writes if e.volume.name == volume.name), None)
+        if last is None or last.run.node == run.node or self._is_replicated(run):
+            return ""
+        holder = last.run.node
+        self._record_given_up()
+        is_given_up = self._given_up_at.get(holder, -1.0) >= last.run.began_at
+        if is_given_up or (run.workload and control_labels.leaves_data_on(run.workload, holder)):
+            return ""
+        stored = self.nodes[holder].storage.volumes.get((volume.deployment, volume.name))
+        return holder if stored and stored.files.rows else ""
+
+    def _record_given_up(self) -> None:
+        ledger = self.hub.state.ledger
+        for name, node in self.nodes.items():
+            settings = ledger.nodes.get(node.spec.id)
+            labels = settings.labels if settings else ()
+            is_left = any(e.startswith(control_labels.DRAIN_LEAVE_DATA_LABEL) for e in labels)
+            if is_left or ledger.is_revoked(node.spec.id):
+                self._given_up_at[name] = self.oracle.kernel.now
+
     def _is_restored_and_alone(self, name: str, volume: SiteVolume) -> bool:
         """Return whether a restored disk has to start as it is, because no copy can answer."""
         network = self.nodes[name].environment.network
@@ -90,6 +126,7 @@ class DataMonitor:
         )
 
     def _poll(self) -> None:
+        self._record_given_up()
         working = [node for _, node in sorted(self.nodes.items()) if node.is_working]
         for node in working:
             for volume in self._writers:
@@ -143,6 +180,8 @@ class DataMonitor:
         for node in online:
             for run in filter(self.must_keep_data, node.containers.running.values()):
                 for volume, mounted in node.mounted_volumes(run).items():
+                    if _is_cache(run, volume):
+                        continue
                     missing = self.oracle.copied_rows(volume).difference(mounted.files.rows)
                     if missing and (unreported := missing - self._rows_in_reported_volumes()):
                         yield node, run, volume, unreported
@@ -177,3 +216,7 @@ class DataMonitor:
             for each in deployment.workloads
             if each.name == workload_of(run.slot)
         )
+
+
+def _is_cache(run: ContainerRun, volume: SiteVolume) -> bool:
+    return run.workload is not None and control_labels.is_cache(run.workload, volume.name)

@@ -42,6 +42,8 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
     """For a job: the services whose volume it shares. It must run beside one of them."""
     is_pinned: bool = False
     """Whether a rollout is removing it from a group. It keeps its lease, but does not fail over."""
+    shares_replicated_data: bool = False
+    """Whether a workload of its group, or one that shares a volume with it, has ``replicate``."""
 
     @property
     def workloads(self) -> tuple[Workload, ...]:
@@ -141,6 +143,11 @@ def _movable_replica(
         co_located=() if settings.is_pinned else ask.beside,
         follows=_followed(deployment, workload),
         is_pinned=settings.is_pinned,
+        shares_replicated_data=any(
+            deployment.together or volumes.data_volumes(each) & volumes.data_volumes(workload)
+            for each in deployment.workloads
+            if each.replication
+        ),
     )
 
 

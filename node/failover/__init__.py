@@ -16,7 +16,8 @@ Who owns a replica:
 
 When a replica stays although its owner is away:
 
-* `boot_wait`: after a power cut. `power_cuts` applies it, with the facts in `history`.
+* `boot_wait`: always if its unreplicated volumes are there, and otherwise after a power cut.
+  `power_cuts` applies it, with the facts in `history`.
 * `downtime`: in a planned reboot, for which `handover` decides which replicas move first.
   `downtime_exchange` saves and gossips it.
 * `restarts`: in a restart of the daemon.

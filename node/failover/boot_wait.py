@@ -1,11 +1,15 @@
-"""Delays failover after a power cut, if the failover would lose data or run a job again.
+"""Finds the replicas that wait for their device, as a failover would lose data or repeat a job.
 
-A device that has just booted cannot tell a failed neighbour from one that boots slowly. It
+A replica with an unreplicated volume waits always and without a limit, whatever its ``failover``.
+`FailoverInput.waits_for_data` says what ends that wait.
+
+A replica with a host folder, which may be a shared disk, and a run-once job wait only after a power
+cut. A device that has just booted cannot tell a failed neighbour from one that boots slowly. It
 therefore waits up to `BOOT_WAIT` for the neighbour. The start of that wait is stored on a tmpfs, so
 a daemon restart neither begins nor ends the wait.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -38,6 +42,26 @@ class BootRecord(Struct, frozen=True):
         return replace(self, seen=self.seen.union(seen))
 
 
+def replicas_with_local_data(
+    movable: Mapping[Slot, MovableReplica], with_image_volumes: Container[Slot]
+) -> frozenset[Slot]:
+    """Return the replicas whose data, or that of their ``together`` group, is on one device only.
+
+    ``with_image_volumes`` are the replicas that keep data at their image's ``VOLUME`` paths.
+    """
+    return frozenset(
+        slot for slot, replica in movable.items() if _has_local_data(replica, with_image_volumes)
+    )
+
+
+def _has_local_data(replica: MovableReplica, with_image_volumes: Container[Slot]) -> bool:
+    members = colocation.colocated_replicas(replica.placement_request, replica.slot)
+    has_image_volumes = any(slot in with_image_volumes for slot, _ in members)
+    return not replica.shares_replicated_data and volumes.waits_for_data(
+        replica.workloads, has_image_volumes=has_image_volumes
+    )
+
+
 def waiting_replicas(
     inputs: FailoverInput,
     ownership: OwnershipTable,
@@ -50,7 +74,7 @@ def waiting_replicas(
         planned_owner, planned_term = inputs.planned.get(slot, ("", 0))
         is_plan_newer = planned_term > ownership.current_term(slot)  # this step will apply it
         owner = planned_owner if is_plan_newer else ownership.owner_device_id(slot)
-        if owner in seen or owner not in inputs.view.peers:
+        if owner in seen or owner not in inputs.view.peers or inputs.waits_for_data(slot, owner):
             continue
         # `copy_holders` also has the jobs that share a replicated volume.
         is_replicated = replica.is_replicated or slot in inputs.copy_holders
@@ -65,12 +89,12 @@ def has_data(replica: MovableReplica, with_image_volumes: Container[Slot]) -> bo
     """Return whether a replica, or a member of its ``together`` group, stores data on its device.
 
     That is so if it has a named volume or a writable host folder, or is in ``with_image_volumes``,
-    the replicas that keep data at their image's ``VOLUME`` paths.
+    the replicas that keep data at their image's ``VOLUME`` paths. A cache does not count.
     """
     return any(
         slot in with_image_volumes
-        or volumes.named_volumes(ask.workload)
-        or volumes.writable_mount_sources(ask.workload)
+        or volumes.data_volumes(ask.workload)
+        or volumes.written_data_sources(ask.workload)
         for slot, ask in colocation.colocated_replicas(replica.placement_request, replica.slot)
     )
 

@@ -81,7 +81,13 @@ class HistoryTracker(Struct, kw_only=True):
 
     def shared_gossip(self, inputs: FailoverInput, ownership: OwnershipTable) -> dict[str, bytes]:
         """Return the gossip entries about the replicas of neighbours that are still missing."""
-        slots = sorted(e for e in self.known if _is_missing(inputs, ownership.owner_device_id(e)))
+        slots = [
+            slot
+            for slot, history in sorted(self.known.items())
+            if _is_missing(inputs, owner := ownership.owner_device_id(slot))
+            # A device that boots or joins later cannot ask the owner.
+            or (history.has_image_volumes and _is_gone(inputs, owner))
+        ]
         return _encode_gossip({slot: self.known[slot] for slot in slots[:MAX_SHARED_ENTRIES]})
 
 
@@ -125,6 +131,11 @@ def _durable_runs(
 def _is_missing(inputs: FailoverInput, device: str) -> bool:
     peer = inputs.view.peers.get(device)
     return peer is not None and peer.state == "unknown"
+
+
+def _is_gone(inputs: FailoverInput, device: str) -> bool:
+    peer = inputs.view.peers.get(device)
+    return peer is not None and peer.state in {"dead", "leaving"}
 
 
 def _read_gossip(inputs: FailoverInput, device: str, slot: Slot) -> ReplicaHistory:

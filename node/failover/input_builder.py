@@ -9,7 +9,7 @@ from edge.names import Slot
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
-from node.failover import sick_devices, stopped_replicas
+from node.failover import boot_wait, sick_devices, stopped_replicas
 from node.failover.layout_edits.tracker import LayoutEditTracker
 from node.failover.models import FailoverInput, LocalReplicaState
 from node.failover.power_cuts import PowerCutGuard
@@ -35,17 +35,30 @@ class FailoverInputBuilder(Struct, kw_only=True):
     def build(self, view: MeshView, *, is_leaving: bool) -> FailoverInput:
         """Return the current state of the site and of the local replicas, as failover input.
 
-        The input also marks the replicas that must not move because an operator has stopped them,
-        or because their owner is sick and they would fare worse elsewhere.
+        The input also marks the replicas that must not move: their data is on one device, an
+        operator has stopped them, or their owner is sick and they would fare worse elsewhere.
         """
         ownership = self.failover.ownership
         inputs = self._observe(view, is_leaving=is_leaving)
         with_volumes = self.power_cuts.with_image_volumes
+        inputs = self._with_local_data(inputs, with_volumes)
         inputs = self.verdicts.constrain(inputs, ownership.owner_device_ids(), with_volumes)
         if stops := [each for each in self.agent.site_stops() if each.workloads]:
             held = stopped_replicas.held_replicas(inputs, ownership, stops, with_volumes)
             inputs = replace(inputs, held=inputs.held | held)
         return inputs
+
+    def _with_local_data(self, inputs: FailoverInput, announced: set[Slot]) -> FailoverInput:
+        """Mark the replicas that wait for their data, and hold those that this device owns.
+
+        ``announced`` are the neighbours' replicas with data at their image's ``VOLUME`` paths.
+        """
+        me = self.failover.me
+        own = [e for e in inputs.movable if self.failover.ownership.owner_device_id(e) == me]
+        with_volumes = announced.union(filter(self.agent.observed.has_image_volumes, own))
+        with_local_data = boot_wait.replicas_with_local_data(inputs.movable, with_volumes)
+        inputs = replace(inputs, with_local_data=with_local_data)
+        return replace(inputs, held=frozenset(e for e in own if inputs.waits_for_data(e, me)))
 
     def local_replica(self, slot: Slot) -> LocalReplicaState:
         """Return the state of a replica's containers on this device."""

@@ -414,8 +414,10 @@ class FailoverLoop:
         inputs = self._power_cuts.hold_replicas(inputs, now)
         if awaited != set(self._power_cuts.waiting.values()):
             self.request_report()
-        stored = self.data.decision.stored if self.data else ()
-        return self._moving.step(inputs, self.failover.ownership, stored)
+        data = self.data.decision if self.data else DataDecision()
+        originals = data.stored - data.standby  # the source of a move may take its replicas back
+        inputs = replace(inputs, with_local_data=inputs.with_local_data - originals)
+        return self._moving.step(inputs, self.failover.ownership, data.stored)
 
     def _elect_leaders(self, inputs: FailoverInput, now: float) -> None:
         """Run one step of the leader elections, if the site has a workload with ``leader``."""
@@ -586,7 +588,8 @@ class FailoverLoop:
         owners = self.failover.ownership.owners
         stuck = self.data.stuck if self.data else frozenset()
         boot_waits = dict.fromkeys(self._power_cuts.waiting, BOOT_WAIT_REASON)
-        outcome = replace(self.outcome, waits={**boot_waits, **self.outcome.waits})
+        waits = {**boot_waits, **self._power_cuts.awaiting_data, **self.outcome.waits}
+        outcome = replace(self.outcome, waits=waits)
         return {
             "leaving": self.is_leaving,
             "handed_over": self.has_handed_over_all_replicas,

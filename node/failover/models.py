@@ -8,7 +8,7 @@ from msgspec import Struct, field
 from edge.documents import Voters
 from edge.events.details import DeviceEventFields
 from edge.names import Slot
-from edge.placement import NodeView
+from edge.placement import NodeView, volumes
 from netmesh.view import MeshView
 from node.desired.site_config import MovableReplica
 from node.device.sickness import HEALTHY, Verdict
@@ -60,6 +60,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """The verdicts of the neighbours that are not healthy, by device ID."""
     with_only_copy: frozenset[Slot] = frozenset()
     """While a device is sick: the replicas that have data, and no standby for it."""
+    with_local_data: frozenset[Slot] = frozenset()
+    """The replicas with unreplicated volumes, which must not start on another device."""
     listed: frozenset[str] = frozenset()
     """The unrevoked devices in the site's failover plan, even if their documents are missing."""
     planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)
@@ -111,6 +113,17 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     def hub_term(self, slot: Slot) -> int:
         """Return a replica's highest term (takeover count) in the hub's assignment or plan."""
         return max(self.assigned.get(slot, 0), self.planned.get(slot, ("", 0))[1])
+
+    def waits_for_data(self, slot: Slot, owner: str) -> bool:
+        """Return whether a replica stays on its owner in any failure, because its data is there.
+
+        The wait ends if an operator revokes the owner or drains it with ``--leave-data``, or if the
+        owner hands the data to this device.
+        """
+        if slot not in self.with_local_data or slot in self.received:
+            return False
+        node = self.nodes.get(owner)
+        return node is not None and not volumes.may_leave_data_behind(node)
 
     def is_releasing(self, slot: Slot) -> bool:
         """Return whether this device wants a neighbour to take over one of its replicas."""

@@ -44,6 +44,8 @@ class PowerCutGuard:
         failover.ownership.ended |= {s: e.ended for s, e in self._written.items() if e.ended}
         self.waiting: dict[Slot, str] = {}
         """Replica ID → the owner whose boot it waits for."""
+        self.awaiting_data: dict[Slot, str] = {}
+        """Replica ID → why it is not taken over, while the device with its data is unreachable."""
         if boot := store.run.load(BOOT_RECORD_FILE):
             self._boot = boot
         else:
@@ -64,6 +66,12 @@ class PowerCutGuard:
 
     def hold_replicas(self, inputs: FailoverInput, now: float) -> FailoverInput:
         """Return the failover input with the replicas that wait for their owner to boot."""
+        self.awaiting_data = {
+            slot: f"waits for {peer.name}, which has its data"
+            for slot in inputs.with_local_data
+            if (peer := inputs.view.peers.get(self._failover.ownership.owner_device_id(slot)))
+            if peer.state != "alive" and inputs.waits_for_data(slot, peer.device)
+        }
         if now >= self._boot.wait_ends_at:
             self.waiting = {}
             return inputs

@@ -517,6 +517,7 @@ class FailoverStateMachine:
         if inputs.has_plan and slot not in inputs.planned:
             return False  # not a slot of this site, so the hub assigns it
         is_held = slot in inputs.held or inputs.movable[slot].is_pinned
+        is_held = is_held or inputs.waits_for_data(slot, owner.device)
         if is_held or self._may_run_unleased(inputs, slot):
             self._unclaimed_since.pop(slot, None)
             return False
@@ -598,7 +599,7 @@ class FailoverStateMachine:
         peers = inputs.view.peers.values()
         stalled = {each.device for each in peers if each.is_reachable and each.failure_timeout}
         alive = self._candidates(inputs) | (stalled - inputs.in_downtime)
-        key = (holders, alive, inputs.movable, inputs.nodes)
+        key = (holders, alive, inputs.movable, inputs.nodes, inputs.with_local_data)
         if key != self._standby_cache[0]:
             self._standby_cache = (key, self._standby_slots(inputs, holders, alive))
         return self._standby_cache[1]
@@ -610,6 +611,8 @@ class FailoverStateMachine:
         slots: list[Slot] = []
         for slot, device in sorted(holders.items()):
             if device == self.me or slot not in inputs.movable:
+                continue
+            if inputs.waits_for_data(slot, device):
                 continue
             ranking = takeover_order.rank_candidates(
                 inputs.movable[slot], alive - {device}, inputs.nodes, loads, holders

@@ -339,7 +339,7 @@ STORAGE_PARTS = {
     "volumes": Part(
         10,
         "volumes and their data",
-        integration("data duplicate_volumes rename_in_outage image_volumes volume_seeds"),
+        integration("data data_waits rename_in_outage image_volumes volume_seeds"),
         ("edge/ctl/volumes", "node/remote/volumes", "node/containers"),
     ),
     "volume-versions": Part(

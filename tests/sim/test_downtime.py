@@ -18,6 +18,7 @@ HEALTH = Health(tcp=":80", every=1.0)
 WEB = fake_workload("web", "available", 2, health=HEALTH)
 RECORDER = fake_workload("rec", "strict", 1, health=HEALTH)
 DB = fake_workload("db", "available", 1, volumes=(Volume(source="data", target="/data"),))
+FILES = fake_workload("db", "available", 1, volumes=(Volume(source="/srv", target="/data"),))
 DOWNTIME = 60.0
 
 
@@ -116,8 +117,8 @@ def test_a_site_reboots_in_turn_without_a_gap(seed, size, network):
 
 @pytest.mark.parametrize("size", [2, 3])
 @pytest.mark.parametrize("fault", ["none", "daemon restart", "power cut"])
-def test_data_fails_over_only_after_the_deadline(size, fault):
-    site = Site(DB, size=size)
+def test_host_folder_fails_over_only_after_the_deadline(size, fault):
+    site = Site(FILES, size=size)
     (home,) = site.hosts("db")
     site.shut_down(home)
     site.wait(10)
@@ -132,8 +133,16 @@ def test_data_fails_over_only_after_the_deadline(size, fault):
     assert len(site.hosts("db")) == 1
 
 
-def test_a_failure_after_the_downtime_fails_over_at_once():
+def test_volume_waits_beyond_the_deadline():
     site = Site(DB)
+    (home,) = site.hosts("db")
+    site.shut_down(home)
+    site.wait(DOWNTIME + 30)
+    assert not site.hosts("db")
+
+
+def test_a_failure_after_the_downtime_fails_over_at_once():
+    site = Site(FILES)
     (home,) = site.hosts("db")
     site.shut_down(home)
     site.nodes[home].boot()

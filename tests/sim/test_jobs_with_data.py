@@ -5,7 +5,9 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
+from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
 from edge.model import Run
+from edge.sim import operator
 from edge.sim.scenario import generators
 from tests.sim.data_helpers import database, deploy, fault, run_site, running
 
@@ -55,8 +57,10 @@ def test_unreplicated_output_moves_with_a_drain():
     assert migrations(simulation) == [("n1", 1)]
 
 
-def test_job_fills_the_empty_volume_of_another_device():
-    simulation = run_site(with_migration(is_replicated=False), fault("kill", "n1@60s"), until=100)
+def test_job_fills_the_empty_volume_of_another_device(monkeypatch):
+    monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
+    events = (fault("kill", "n1@60s"), fault("drain", "n1@70s"))
+    simulation = run_site(with_migration(is_replicated=False), *events, until=100)
     assert migrations(simulation) == [("n1", 1), ("n2", 1)]
 
 

@@ -61,9 +61,10 @@ def test_move_ends_when_the_target_returns(failover, delay):
 
 
 def test_drain_that_leaves_the_data_ends_the_wait(monkeypatch):
-    simulation, _, _ = lose_target("available", 0.03)
+    simulation, target, _ = lose_target("available", 0.03)
     monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
-    simulation.operator.set_drained("n1", is_drained=True)
+    for holder in ("n1", target):
+        simulation.operator.set_drained(holder, is_drained=True)
     assert running(simulation.run(220.0))
 
 

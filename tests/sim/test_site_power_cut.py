@@ -24,6 +24,7 @@ from node.settings import Settings
 pytestmark = pytest.mark.long
 NODES = ("n1", "n2", "n3")
 DATA = (Volume(source="data", target="/data"),)
+FOLDER = (Volume(source="/srv", target="/data"),)
 CUT = ("kill n1@100s", "kill n2@100s-110s", "kill n3@100s-110s")
 WAIT_ENDS_AT = 410.0
 
@@ -66,10 +67,9 @@ def hourly():
 
 
 WAITING = {
-    "volume": [workload(volumes=DATA)],
-    "strict": [workload(failover="strict", volumes=DATA)],
-    "host-folder": [workload(volumes=(Volume(source="/srv", target="/data"),))],
-    "group": [workload("app"), workload(volumes=DATA)],
+    "host-folder": [workload(volumes=FOLDER)],
+    "strict": [workload(failover="strict", volumes=FOLDER)],
+    "group": [workload("app"), workload(volumes=FOLDER)],
     "job": [workload(run=Run())],
 }
 NOT_WAITING = {
@@ -101,7 +101,7 @@ def test_replica_with_an_image_volume_waits():
     created = simulation.nodes["n1"].containers.created
     created.update({name: replace(each, volumes=("data",)) for name, each in created.items()})
     simulation.nodes["n1"].daemon.handle_desired_change()
-    assert not has_moved(simulation.run(200.0))
+    assert not has_moved(simulation.run())
 
 
 def test_replica_stays_on_a_device_that_boots_late():
@@ -112,12 +112,12 @@ def test_replica_stays_on_a_device_that_boots_late():
 
 def test_daemon_restart_begins_no_wait():
     outages = ("kill n1@100s", "crash n2@100s-105s", "crash n3@100s-105s")
-    assert has_moved(start(workload(volumes=DATA), outages=outages).run(130.0))
+    assert has_moved(start(workload(volumes=FOLDER), outages=outages).run(130.0))
 
 
 def test_daemon_restart_neither_ends_nor_extends_the_wait():
     outages = (*CUT, "crash n2@200s-205s", "crash n3@200s-205s")
-    simulation = start(workload(volumes=DATA), outages=outages)
+    simulation = start(workload(volumes=FOLDER), outages=outages)
     assert not has_moved(simulation.run(WAIT_ENDS_AT - 1))
     assert has_moved(simulation.run())
 
