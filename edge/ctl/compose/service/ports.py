@@ -177,7 +177,10 @@ def _close_internal_ports(outcomes: list[Translation]) -> list[Translation]:
         and not (isinstance(each, ManifestField) and each.path[0] in {"ports", "publish"})
     ]
     why = "because the service has only internal networks; to publish it, add another network"
-    closed = (ClosedPort(f"port {e.value} is closed, {why}", e.at, str(e.value)) for e in published)
+    closed = (
+        ClosedPort(f"new revisions keep port {each.value} closed, {why}", each.at, str(each.value))
+        for each in published
+    )
     return [*kept, *closed]
 
 

@@ -99,8 +99,8 @@ def describe_plaintext(deployed: Deployment) -> Iterator[str]:
             continue
         if names := sorted({each.name for each in signed_credentials.find_credentials(workload)}):
             yield (
-                f"{workload.name}: {join_truncated(names)} is signed in plain text, so change the "
-                "credential; the next change must encrypt it, or list a false match under `public`"
+                f"{workload.name}: {join_truncated(names)} must be encrypted, or listed under "
+                "`public`; this revision is in plain text, so change each real credential"
             )
 
 

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from edge import control_labels
 from edge.ctl.compose import credentials, secret_rules
-from edge.ctl.compose.service import passwords, syntax
 from edge.ctl.output import toml
 from edge.manifest import Draft, Manifest, user_texts
 from edge.manifest.fields import format_path
@@ -36,7 +35,7 @@ class SignedCredential(msgspec.Struct, frozen=True, kw_only=True):
 def find_credentials(workload: Workload) -> Iterator[SignedCredential]:
     """Yield the credentials of a workload. The files of a large folder are not part of it."""
     yield from _find_in_settings(workload)
-    for container in filter(None, (workload, workload.backup)):
+    for container in filter(None, (workload, workload.backup_helper)):
         for target, text in container.files.items():
             yield from _find_in_file(target, FolderEntry(path="file", text=text))
         for key, table in container.value_tables.items():
@@ -59,9 +58,7 @@ def _find_in_settings(workload: Workload) -> Iterator[SignedCredential]:
     for item in user_texts.find_user_texts(msgspec.json.decode(msgspec.json.encode(settings))):
         name = str(item.path[-1])
         if item.kind == "variable" and credentials.is_secret_variable(name, item.text):
-            can_be_secret = passwords.is_shell_variable_name(name)
-            advice = "" if can_be_secret else passwords.VARIABLE_NAME_ADVICE
-            yield SignedCredential(name=name, target=f"${name}", advice=advice)
+            yield SignedCredential(name=name, target=f"${name}")
         elif item.kind in {"command", "address"} and credentials.contains_credential(item.text):
             advice = "pass it in `secrets`, as a variable or a file"
             yield SignedCredential(name=f"{workload.name}.{format_path(item.path)}", advice=advice)
@@ -112,8 +109,12 @@ def _local_path(draft: Draft, target: str) -> str:
 
 
 def _format_advice(found: SignedCredential) -> str:
+    from edge.ctl.compose.service import passwords, syntax  # rarely needed, and slow to import
+
     if found.advice:
         return found.advice
+    if found.target.startswith("$") and not passwords.is_shell_variable_name(found.name):
+        return passwords.VARIABLE_NAME_ADVICE
     name = syntax.to_manifest_name(posixpath.basename(found.target.rpartition(":")[2])) or "name"
     line = f"secrets = {toml.format_value({name: found.target})}"
     return f"replace it with `{line}`, and run `edgectl secret set`"
