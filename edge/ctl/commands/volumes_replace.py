@@ -190,7 +190,7 @@ def _prepare(
         tracker.target = node
         notes.append(f"{replica.slot} moves to {node}")
         if unit.owner.failover == "none" or not unit.is_replicated:
-            is_restore = request.source is not None and request.source.kind != "copy"
+            is_restore = request.source is None or request.source.kind in {"point", "backup"}
             draft = reattach.prepare_reassignment(
                 fleet, replica.slot, node, problem, repeats_jobs=is_restore
             )
