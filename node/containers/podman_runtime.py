@@ -521,6 +521,7 @@ class PodmanRuntime:
             restart_pending=last.restart_pending,
             exit_reason=last.exit_reason,
             last_exit_code=last.code,
+            has_failed_exec=last.has_failed_exec,
             ports=veth.decode_ports_label(ports) if address else tuple(_ports(entry.ports or ())),
             service_ports=veth.decode_ports_label(labels.get(veth.SERVICE_PORTS_LABEL, "")),
             address=address,

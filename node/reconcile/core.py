@@ -46,6 +46,7 @@ from node.reconcile.holds import HoldInput
 from node.reconcile.inflight import InFlightActions
 from node.reconcile.layout_edits import volume_writers
 from node.reconcile.layout_edits.volume_writers import VolumeWriters
+from node.reconcile.migration_recorder import MigrationRecorder, with_migration
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
@@ -115,6 +116,7 @@ class ReconcilerCore(Struct, kw_only=True):
     """The observed state of the last pass, without the corrections made since."""
     _listing_began: float = 0.0
     _updates: UpdateTracker = field(default_factory=UpdateTracker)
+    _migrations: MigrationRecorder = field(default_factory=MigrationRecorder)
     _readiness: Readiness = field(default_factory=dict)
     _hours_at: float = float("inf")
     """The next time at which a replica's active hours start or end."""
@@ -208,6 +210,7 @@ class ReconcilerCore(Struct, kw_only=True):
         self.history = plan.history
         self._readiness = plan.readiness
         plan = self._mark_unverified(current, plan)
+        plan = self._mark_migrated(plan)
         self._track_alert_rules(current, now)
         failing = self._evaluate_bake(plan, now)
         if gate := self._alert_gate:
@@ -255,6 +258,7 @@ class ReconcilerCore(Struct, kw_only=True):
 
     def record_start(self, start: Start) -> None:
         """Save that a container starts. This must be the last step before the start."""
+        self._migrations.record_start(start, self.agent, self.snapshot, self.host)
         self.agent.rollouts.mark_revision_started(start.slot, start.version)
         if start.is_job:  # a job's blue replica may be a service
             self.runs.mark_started(start.slot, start.version)
@@ -445,6 +449,14 @@ class ReconcilerCore(Struct, kw_only=True):
             folder.save_if_changed(VERIFICATIONS_FILE, records)
         return replace(plan, statuses=tuple(statuses.values()))
 
+    def _mark_migrated(self, plan: ReconcilePlan) -> ReconcilePlan:
+        agent = self.agent
+        if not agent.rollouts.migrations:
+            return plan
+        busy = self.in_flight.unsettled_replicas
+        self._migrations.withdraw_failed_starts(agent, self.snapshot, busy)
+        return replace(plan, statuses=tuple(with_migration(e, agent) for e in plan.statuses))
+
     def _verify(self, replica: Replica, before: Verification, sample: HealthSample) -> Verification:
         containers = self.snapshot.containers
         return unverified.update_verification(
@@ -504,6 +516,7 @@ class ReconcilerCore(Struct, kw_only=True):
     def _detect_crash_loops(self, plan: ReconcilePlan) -> Mapping[str, str]:
         """Return the new crash loops of the replicas that have no automatic rollback check."""
         unwatched = {s for s, e in self.agent.assigned.items() if not self.agent.has_bake_time(e)}
+        unwatched -= self.agent.rollouts.bake.state.watched.keys()  # as in a default rollout
         samples = [self._health_sample(e, plan) for e in plan.statuses if e.slot in unwatched]
         return self.agent.rollouts.crash_loops.detect(samples)
 

@@ -76,7 +76,7 @@ def test_old_revision_is_shown_during_a_download(world, monkeypatch) -> None:
     assert running(world) == dict.fromkeys("ab", ("1", "1", "first"))
     assert "2 sites run revision <b>1</b>" in page(world, "/")
     assert updates(world, "n1") == []
-    assert running(world.run_for(120)) == dict.fromkeys("ab", ("2", "2", "second"))
+    assert running(world.run_for(220)) == dict.fromkeys("ab", ("2", "2", "second"))
 
 
 @long

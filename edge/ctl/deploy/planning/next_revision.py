@@ -25,7 +25,9 @@ from edge.documents import Control, Deployment
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, ManifestError, RequestError, TrustError
 from edge.manifest.values import size_advice
+from edge.model import Workload
 from edge.rollout import strategies
+from edge.rollout.replacement import can_keep_container
 from edge.status import rollout_status
 from edge.trust import authority, grants, release_rules
 from edge.util.text_utils import join_truncated
@@ -82,7 +84,7 @@ def revision_to_deploy(
     rollout = status if before and before.fallback else None
     fallback = wave_resolution.rollback_target(before, control, rollout)
     deployment = _with_waves(fleet, request, deployment, devices, fallback)
-    if deployment.has_default_rollout and _skips_default_rollout(fleet, request):
+    if deployment.has_default_rollout and _skips_default_rollout(fleet, request, deployment):
         deployment = replace(deployment, fallback=0)
     if before and before.version == deployment.fallback == 1 and deployment.rollout:
         first = status or fleet.hub.get_rollout_status(before.name)[0]
@@ -107,10 +109,20 @@ def revision_to_deploy(
     return deployment, False
 
 
-def _skips_default_rollout(fleet: Fleet, request: DeployRequest) -> bool:
-    """Return whether a revision must be quick, or has no verified one to roll back to."""
-    is_unverified = fleet.snapshot.unverified_deployment(request.name) is not None
-    return request.is_temporary or request.is_now or is_unverified
+def _skips_default_rollout(fleet: Fleet, request: DeployRequest, new: Deployment) -> bool:
+    """Return whether a revision is urgent, has nothing to test, or has no verified predecessor."""
+    before = fleet.snapshot.deployment(new.name)
+    if before is None or fleet.snapshot.unverified_deployment(new.name):
+        return True
+    if request.is_temporary or request.is_now:
+        return True
+    old = before.workloads_by_name
+    is_same = all(e.name in old and _runs_the_same(old[e.name], e) for e in new.workloads)
+    return is_same and new.fallback == before.version
+
+
+def _runs_the_same(old: Workload, new: Workload) -> bool:
+    return can_keep_container(old, new) and (old.health, old.files) == (new.health, new.files)
 
 
 def _with_waves(

@@ -203,11 +203,13 @@ def recompute_rollout_waves(
 
     Waves keep only the devices that still exist, because an empty wave could never pass. If no
     device of the first wave is left, another one becomes the canary. ``fallback`` becomes the
-    rollback target. Without rollout settings, all devices update at once.
+    rollback target. Without rollout settings, the default rollout applies.
     """
     deployment = wave_resolution.with_current_sites(deployment, fleet)
-    if deployment.rollout is None or not overrides.has_replicas(deployment):
+    if not overrides.has_replicas(deployment):
         return deployment
+    if deployment.rollout is None:
+        return replace(deployment, fallback=fallback)
     rollout = deployment.rollout
     names = [each.name for each in wave_resolution.rank_canaries(deployment.name, fleet)]
     first, *later = rollout.waves

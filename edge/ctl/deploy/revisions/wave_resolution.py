@@ -95,9 +95,9 @@ def with_rollout_settings(
     Raises `ManifestError` for waves that cannot be formed in this fleet.
     """
     draft = manifest.rollout
-    if draft is None:
-        return deployment
     has_replicas = overrides.has_replicas(deployment)
+    if draft is None:
+        return replace(deployment, fallback=fallback if has_replicas else 0)
     builder = SiteWaveBuilder if draft.template.waves_by == "site" else _WaveBuilder
     waves = builder(deployment.name, fleet)
     for index, wave in enumerate(draft.waves):
@@ -205,8 +205,8 @@ def rollback_target(
     """
     if before is None:
         return 0
-    if not before.fallback:
-        return before.version
+    if not before.fallback or (status is not None and status.phase == "idle"):
+        return before.version  # a hub of release 0.6.0 manages no default rollout
     has_passed = status is not None and _has_passed(status)
     is_serving = has_passed and not awaits_promotion(before, control)
     return before.version if is_serving else before.fallback

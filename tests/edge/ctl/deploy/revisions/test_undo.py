@@ -70,8 +70,9 @@ def test_unknown_revision_is_not_found(asked):
     assert "`edgectl rollout history web`" in problem
 
 
-def test_updates_all_at_once_without_rollout_settings():
-    assert undo.recompute_rollout_waves(NEWEST, FLEET, 2) == NEWEST
+def test_uses_the_default_rollout_without_rollout_settings():
+    restored = undo.recompute_rollout_waves(NEWEST, FLEET, 2)
+    assert (restored.rollout, restored.fallback) == (None, 2)
 
 
 def test_keeps_the_rollout_settings_with_a_new_rollback_target():

@@ -55,9 +55,10 @@ def refusal(text, fleet=FLEET):
 ALL = Wave(share=WHOLE)
 
 
-def test_adds_nothing_without_a_rollout():
+def test_adds_only_a_rollback_target_without_a_rollout():
     plain = manifest.parse('name = "web"\n[workload.web]\nimage = "h:1/web:1"\n')
-    assert wave_resolution.with_rollout_settings(TWO, plain, FLEET, 1) == TWO
+    revision = wave_resolution.with_rollout_settings(TWO, plain, FLEET, 1)
+    assert (revision.rollout, revision.fallback) == (None, 1)
 
 
 def test_signs_the_settings_with_a_rollback_target():
