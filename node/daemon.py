@@ -65,7 +65,9 @@ THREAD_SWITCH_INTERVAL = 0.001
 RESTART_SIGNAL = signal.SIGINT
 """The unit's ``RestartKillSignal=``. An older daemon gets it in an upgrade, and exits cleanly."""
 SHUTDOWN_POLL_INTERVAL = 0.1  # seconds
-SHUTDOWN_MARGIN = 10.0
+FIRST_LISTING_TIMEOUT = 60.0
+"""Seconds that a shutdown waits for a daemon that has just started to find its containers."""
+SHUTDOWN_MARGIN = 30.0
 """Seconds that Podman gets to stop the containers in a shutdown, beyond their ``stop_after``."""
 
 
@@ -213,6 +215,9 @@ class _Daemon:
 
         systemd stops the other containers afterwards, all at once.
         """
+        deadline = self.clock() + FIRST_LISTING_TIMEOUT
+        while not self.agent.observed.is_complete and self.clock() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(SHUTDOWN_POLL_INTERVAL)
         observed = self.agent.observed
         ordered = frozenset(
             each.name

@@ -172,9 +172,8 @@ class HostChecks(Struct, kw_only=True):
         parent = self.runtime.cgroup_parent
         if not parent or "memory" in self.agent.facts.unlimited:
             return
-        limit = parent_cgroup.memory_limit(self.agent.facts.memory)
         try:
-            await asyncio.to_thread(parent_cgroup.set_memory_limit, parent, limit)
+            await asyncio.to_thread(parent_cgroup.set_memory_limit, parent, self.agent.facts.memory)
         except EdgeError as error:
             summary = f"cannot keep containers from using all memory: {error}"
             advice = f"on {self.agent.device.name}: repair the cgroup {parent}; restart edge-node"

@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from edge.errors import RuntimeFailure
-from edge.util.units import MIB
+from edge.util import files
+from edge.util.units import KIB, MIB
 from node.device import facts
 
 SLICE = "machine-tutti.slice"
@@ -18,16 +19,17 @@ SLICE = "machine-tutti.slice"
 SLICE_PATH = f"/machine.slice/{SLICE}"
 PLAIN_PATH = "/tutti"
 CGROUP_ROOT = Path("/sys/fs/cgroup")
-RESERVE = 192 * MIB
+RESERVE = 256 * MIB
 """For the daemon and the lease guard (88 MiB), and for Podman, systemd and the kernel."""
 SMALL_DEVICE_SHARE = 4
 """A small device reserves at most a quarter of its memory."""
+MIN_FREE_SYSCTL = "/proc/sys/vm/min_free_kbytes"
 SYSTEMCTL_TIMEOUT = 60.0  # seconds; enough for a board that is still booting
 
 
-def memory_limit(memory: int) -> int:
-    """Return the bytes that the containers of a device with this much memory may use together."""
-    return memory - min(RESERVE, memory // SMALL_DEVICE_SHARE)
+def memory_limit(memory: int, min_free: int) -> int:
+    """Return the bytes that all containers may use, if the kernel keeps ``min_free`` bytes free."""
+    return memory - min_free - min(RESERVE, memory // SMALL_DEVICE_SHARE)
 
 
 def choose_parent(info: Mapping[str, Any], *, is_unit: bool) -> str:
@@ -43,8 +45,13 @@ def choose_parent(info: Mapping[str, Any], *, is_unit: bool) -> str:
     return f"{SLICE_PATH}/containers" if is_unit else PLAIN_PATH
 
 
-def set_memory_limit(parent: str, limit: int) -> None:
-    """Limit the memory of a result of `choose_parent` until the next boot. This blocks."""
+def set_memory_limit(parent: str, memory: int) -> None:
+    """Limit a result of `choose_parent` until the next boot, given the device's ``memory``.
+
+    This blocks, and may raise `RuntimeFailure`.
+    """
+    min_free = int(files.read_small_file_or_empty(MIN_FREE_SYSCTL) or 0) * KIB
+    limit = memory_limit(memory, min_free)
     try:
         if parent == PLAIN_PATH:
             _write_limit(limit)

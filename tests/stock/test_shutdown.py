@@ -27,6 +27,10 @@ command = ['''
     while :; do sleep 1; done''']
 """
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
+HAS_STATUS = """
+pid=$(systemctl show -p MainPID --value edge-node)
+grep -Eq '"pid": ?'$pid, /run/tutti-node/status.json
+""".strip()
 TWO_NETWORKS = """
 modprobe bonding; modprobe 8021q
 for n in 1 2; do ip netns add net$n; ip link add cable$n type veth peer eth0 netns net$n; done
@@ -79,6 +83,7 @@ def test_a_shutdown_stops_the_application_before_its_database(device: Device) ->
         running = device.containers("order")
         device.run("systemctl restart edge-node; systemctl stop edge-shutdown || :")
         assert device.containers("order") == running
+        device.wait(lambda: device.succeeds(HAS_STATUS), "the new daemon's first status")
         boot_id = device.run(BOOT_ID)
         device.machine.try_command("systemctl reboot")
         device.machine.reconnect()

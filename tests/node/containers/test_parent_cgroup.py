@@ -6,9 +6,9 @@ from edge.util.units import GIB, MIB
 from node.containers import parent_cgroup
 
 
-@pytest.mark.parametrize(("memory", "limit"), [(256 * MIB, 192 * MIB), (GIB, 832 * MIB)])
+@pytest.mark.parametrize(("memory", "limit"), [(256 * MIB, 176 * MIB), (2 * GIB, 1776 * MIB)])
 def test_a_small_device_reserves_less_memory(memory, limit):
-    assert parent_cgroup.memory_limit(memory) == limit
+    assert parent_cgroup.memory_limit(memory, min_free=16 * MIB) == limit
 
 
 @pytest.mark.parametrize("is_unit", [False, True])
