@@ -9,7 +9,7 @@ import click
 from msgspec.structs import replace
 
 from edge.ctl import diagnostics, health_rows
-from edge.ctl.deploy.fitting import changed_defaults
+from edge.ctl.deploy.fitting import changed_defaults, failover_modes
 from edge.ctl.deploy.previews.separations import other_mounts
 from edge.ctl.diagnostics import LocalState
 from edge.ctl.fleet import leftovers
@@ -95,6 +95,7 @@ def _collect_local_state(fleet: Fleet, rows: FleetRows) -> LocalState:
         pending_defaults={
             name: (
                 *changed_defaults.describe_pending_defaults(deployment),
+                *failover_modes.describe_pending_image_modes(deployment, anonymous),
                 *other_mounts.describe_refused_overlaps(deployment, anonymous),
             )
             for name, deployment in fleet.snapshot.deployments().items()

@@ -4,7 +4,7 @@ The parser assumes ``available``, which suits only a workload without data. The 
 because it also depends on the workload's image.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -16,7 +16,7 @@ from edge.ctl.deploy.revisions import overrides
 from edge.ctl.failover.prediction import FailoverInput
 from edge.documents import Deployment
 from edge.manifest.readers import DEFAULT_WORKLOAD, LEASE_DURATION_RANGE
-from edge.model import Failover, Workload
+from edge.model import Failover, VolumeStatus, Workload
 from edge.model.replication import Replicate
 from edge.names import workload_of
 from edge.placement import colocation, eligible, slot_kinds, volumes
@@ -27,6 +27,10 @@ SMALL_SITE_CHOICES = """
   failover = "available": the standby takes over, but in a network split both devices accept writes
   failover = "none": the standby takes over only when you run `edgectl volumes promote`
   or add a small witness (see `edgectl site voters`): the standby takes over, and only one writes"""
+PENDING_FOR_VOLUMES = (
+    'gets failover = "none", because its volumes have no standby, and a written mode is refused;'
+    " to fail over, add `replicate`, or mark a volume `:cache`"
+)
 
 
 def with_default_modes(request: DeployRequest, with_image_data: Collection[str]) -> DeployRequest:
@@ -185,17 +189,22 @@ def _may_be_old_default(workload: Workload) -> bool:
     return workload.failover == "available" and WRITTEN_FAILOVER_LABEL not in workload.prefer
 
 
+def _deployed_units(deployed: Deployment) -> Iterator[tuple[Workload, tuple[Workload, ...]]]:
+    started = tuple(map(overrides.start_workload, deployed.workloads))
+    return _movable_units(replace(deployed, workloads=started))
+
+
+def _has_unreplicated_volume(unit: Sequence[Workload]) -> bool:
+    return not _standby_settings(unit) and any(map(volumes.pinning_volumes, unit))
+
+
 def describe_pending_modes(deployed: Deployment) -> Iterator[str]:
     """Yield what the next change does to each mode that this release would not sign."""
-    started = replace(deployed, workloads=tuple(map(overrides.start_workload, deployed.workloads)))
-    for workload, unit in _movable_units(started):
+    for workload, unit in _deployed_units(deployed):
         name = workload.name
         mode = _default_mode(unit, ())
-        if _unreplicated_problem(workload, unit, {}):
-            yield (
-                f'{name} gets failover = "none", because its volumes have no standby, and a written'
-                " mode is refused; to fail over, add `replicate`, or mark a volume `:cache`"
-            )
+        if _has_unreplicated_volume(unit):
+            yield f"{name} {PENDING_FOR_VOLUMES}"
         elif _may_be_old_default(workload) and mode == "strict":
             yield (
                 f'{name} restarts with failover = "strict", unless its file sets `failover`; at a'
@@ -206,3 +215,15 @@ def describe_pending_modes(deployed: Deployment) -> Iterator[str]:
                 f'{name} gets failover = "none", to stay with a host folder or a function\'s queue,'
                 " unless its file sets `failover`"
             )
+
+
+def describe_pending_image_modes(
+    deployed: Deployment, stored: Iterable[VolumeStatus]
+) -> Iterator[str]:
+    """Yield the same for anonymous volumes, which only the devices' reports show."""
+    own = (each for each in stored if each.deployment == deployed.name)
+    names = {workload_of(each.slot) for each in own if each.from_image and not each.replaced}
+    for workload, unit in _deployed_units(deployed):
+        is_covered = _standby_settings(unit) or _has_unreplicated_volume(unit)
+        if not is_covered and any(each.name in names for each in unit):
+            yield f"{workload.name} {PENDING_FOR_VOLUMES}"

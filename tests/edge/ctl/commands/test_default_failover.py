@@ -1,5 +1,6 @@
 """The failover mode that `edgectl deploy` signs, or refuses, for workloads with data."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from edge import manifest
 from edge.ctl.deploy.fitting import changed_defaults
 from edge.ctl.output.exits import ExitCode
 from edge.errors import ImageError
+from edge.model import VolumeStatus
 from tests.support import builders, deploying_site
 from tests.support.scripted_site import DEVICES
 
@@ -215,6 +217,15 @@ def test_a_released_revision_keeps_its_mode_until_its_file_changes(site, db, dev
     is_accepted = deploy(site, shop(db + CHANGE))
     assert (modes(site)[0] if is_accepted else "refused") == after
     assert bool(pending(site)) == (after == "refused")
+
+
+def test_doctor_names_a_released_workload_whose_data_is_in_its_images_volume(site):
+    sign_as_released(site, shop("", image="postgres"))
+    volume = VolumeStatus(deployment="shop", volume="db-1", slot="shop/db.1", from_image=True)
+    site.report("n1", "shop/db.1", volumes=(volume,))
+    site.run("doctor -o json")
+    defaults = (each["text"] for each in json.loads(site.out) if each["subject"] == "defaults")
+    assert sum("failover" in each for each in defaults) == 1
 
 
 def test_removing_a_written_mode_is_a_change(site):
