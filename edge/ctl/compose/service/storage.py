@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
-from edge.ctl.compose import extension, stack_files
+from edge.ctl.compose import stack_files
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
     ComposeService,
@@ -166,7 +166,7 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
 
 def _is_cache(declared: YamlCursor) -> bool:
     """Return whether a top-level volume has ``x-edge: { cache: true }``."""
-    at = stack_files.find(declared, extension.KEY, CACHE_OPTION)
+    at = stack_files.find(declared, "x-edge", CACHE_OPTION)
     return at is not None and at.as_bool()
 
 
