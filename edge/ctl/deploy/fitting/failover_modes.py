@@ -161,11 +161,11 @@ def count_voters(
 def _selected_sites(workload: Workload, inputs: FailoverInput) -> dict[str, bool]:
     """Return site → whether it has a replica, for the sites that have one or may get one."""
     hosts = {node for slot, node in inputs.places.items() if workload_of(slot) == workload.name}
-    placed = {each.site: True for each in inputs.nodes if each.name in hosts}
+    placed = {str(each.site): True for each in inputs.nodes if each.name in hosts}
     if placed and not workload.every:
         return placed
     matching = (e for e in inputs.nodes if not eligible(workload, site=e.site, labels=e.labels))
-    return {each.site: False for each in matching} | placed
+    return {str(each.site): False for each in matching} | placed
 
 
 def restore_old_modes(request: DeployRequest, deployed: Deployment) -> DeployRequest:
