@@ -60,6 +60,8 @@ class Recovery(Struct, frozen=True, kw_only=True):
     """Whether an online device has data to promote; if not, a backup must be restored first."""
     advice: str = ""
     """The next command, if it is not the promotion."""
+    is_held: bool = False
+    """Whether the best copy is known to be outdated, so that no failover will follow."""
 
     @property
     def command(self) -> str:
@@ -225,7 +227,10 @@ def _describe_recovery(holders: Sequence[Holder], volume: str) -> Recovery:
         source += ", which is damaged,"
         promotion = replace(promotion, option="--allow-damaged")
     start = f"start from {source} with `{promotion.command}`, which leaves behind {loss}"
-    return Recovery(state=state, remedy=wait + start, promotion=promotion)
+    is_held = copy.status.hold == "outdated"
+    if is_held and copy.status.newer_on in newer:
+        state += f"; {copy.node} does not take over, because {copy.status.newer_on} ran later"
+    return Recovery(state=state, remedy=wait + start, promotion=promotion, is_held=is_held)
 
 
 def _with_backup_remedy(recovery: Recovery, holders: Sequence[Holder]) -> Recovery:

@@ -84,7 +84,7 @@ def with_recovery_advice(
             if recovery and awaited:
                 recovery = _with_advice_to_wait(recovery, awaited)
                 row = _without_scheduler_remedy(row)
-            elif recovery and recovery.has_copy and _fails_over(deployment, row):
+            elif recovery and _fails_over(deployment, row, recovery):
                 recovery = replace(recovery, remedy=f"if no failover follows, {recovery.remedy}")
             row = _with_recovery(row, recovery, nearby) if recovery else row
         rows[at] = row
@@ -146,8 +146,10 @@ def _with_device_names(row: ReplicaRow, ledger: Ledger) -> ReplicaRow:
     return replace(row, reason=rename(row.reason), conditions=tuple(renamed))
 
 
-def _fails_over(deployment: Deployment, row: ReplicaRow) -> bool:
+def _fails_over(deployment: Deployment, row: ReplicaRow, recovery: Recovery) -> bool:
     """Return whether a lost replica may still be taken over by a standby."""
+    if recovery.is_held or not recovery.has_copy:
+        return False
     workload = deployment.workloads_by_name.get(row.workload)
     return row.state != "waiting" and workload is not None and workload.failover != "none"
 
