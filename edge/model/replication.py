@@ -14,6 +14,8 @@ VERSIONS_FEATURE = "volume-versions"
 """Reported by a device that identifies data by volume name, and keeps restore points."""
 TAILS_FEATURE = "volume-tails"
 """Reported by a device that classifies diverged volumes, and is a standby however many it has."""
+XATTRS_FEATURE = "volume-xattrs"
+"""Reported by a device that keeps extended attributes and hard links in copies and tar files."""
 MIN_SYNC_INTERVAL = 10.0
 MAX_SYNC_INTERVAL = 86_400.0
 MAX_COPIES = 2

@@ -6,7 +6,12 @@ from edge import __version__, conditions, control_labels, secret_rotation
 from edge.documents import Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.model import NO_TIMEOUT_FEATURE, Neighbour, ReplicaStatus
-from edge.model.replication import REPLICATION_FEATURE, TAILS_FEATURE, VERSIONS_FEATURE
+from edge.model.replication import (
+    REPLICATION_FEATURE,
+    TAILS_FEATURE,
+    VERSIONS_FEATURE,
+    XATTRS_FEATURE,
+)
 from edge.placement import revision_changes
 from edge.rollout.order import IMAGE_VOLUMES_FEATURE
 from edge.rollout.shapes import DEFAULT_ROLLOUT_FEATURE
@@ -42,6 +47,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         REPLICATION_FEATURE,
         VERSIONS_FEATURE,
         TAILS_FEATURE,
+        XATTRS_FEATURE,
         NO_TIMEOUT_FEATURE,
         control_labels.COUNTED_RUNS_FEATURE,
     )

@@ -54,6 +54,9 @@ class Copies(Protocol):
     async def remove_files(self, folder: Path, request: RemoveFilesRequest) -> MatchedFiles:
         """Delete files from a volume's folder, without Podman."""
 
+    async def restore_xattrs(self, staged: Path, folder: Path, *, has_top_folder: bool) -> None:
+        """Copy the extended attributes of an extracted upload to a volume's folder."""
+
     async def promote(self, request: PromoteVolumeRequest) -> str:
         """Make this device's version of a volume the original; return a line for the user."""
 

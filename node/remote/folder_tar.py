@@ -1,4 +1,4 @@
-"""Streams a folder of the device as a tar archive, with numeric owners, modes, times and links.
+"""Streams a folder of the device as a tar archive, with numeric owners and all other metadata.
 
 Podman's archives are no backup: they give all files one owner, and omit `SKIPPED_BY_PODMAN`.
 A container may change the folder meanwhile, so each file is opened relative to its parent, and
@@ -15,6 +15,7 @@ from itertools import islice
 from pathlib import Path
 
 from edge.errors import RuntimeFailure
+from edge.util import xattrs
 from edge.util.units import KIB
 from node.containers import podman_api
 
@@ -64,6 +65,15 @@ def check_folder(folder: Path) -> None:
         pass
 
 
+def has_xattrs(folder: Path) -> bool:
+    """Return whether a folder, or anything in it, has extended attributes."""
+    return any(_read_xattrs(parent, name) for parent, name, _, _ in _walk(None, str(folder), "."))
+
+
+def _read_xattrs(parent: int | None, name: str) -> xattrs.Xattrs:
+    return xattrs.read(xattrs.entry_path(parent, os.fsencode(name)))
+
+
 def measure_folder(folder: Path, deadline: float) -> tuple[int, float]:
     """Return the bytes in a folder's files, and their newest modification time.
 
@@ -96,6 +106,8 @@ def _archive(entries: Iterator[Entry]) -> Iterator[bytes]:
                 member.linkname = first_names[status.st_ino]
             elif member.issym():
                 member.linkname = os.readlink(name, dir_fd=parent)
+            if not member.islnk():
+                member.pax_headers = xattrs.to_pax_headers(_read_xattrs(parent, name))
             if not member.isreg():
                 yield member.tobuf(tarfile.PAX_FORMAT)
                 continue

@@ -209,6 +209,7 @@ class Pair:
     syncs: int = 0
     verify: bool = False
     is_for_point: bool = False
+    is_exact: bool = False
     marks: Marks = field(default_factory=Marks)
     marker: str = ""
     exclude: tuple[str, ...] = ()
@@ -241,9 +242,12 @@ class Pair:
             marker=self.marker,
             position=Position(1, self.syncs),
             exclude=self.exclude,
+            is_exact=self.is_exact,
         )
         offered = msgspec.structs.replace(snapshot(self.syncs, tuple(volumes)), marks=self.marks)
-        receive = jobs.ReceiveJob(key=KEY, snapshot=offered, **self.receive_options)
+        receive = jobs.ReceiveJob(
+            key=KEY, snapshot=offered, is_exact=self.is_exact, **self.receive_options
+        )
         return Sync(
             self.syncs, self.sender.submit(send, ends[0]), self.receiver.submit(receive, ends[1])
         )

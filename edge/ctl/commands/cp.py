@@ -33,7 +33,7 @@ REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@~-]*):(.*)", re.DOTALL)
     "is_archive",
     is_flag=True,
     help="Save a whole volume to a tar file, or restore it from one or from a folder, with owners, "
-    "modes and links.",
+    "modes, links and extended attributes.",
 )
 @click.option(
     "--merge",

@@ -11,11 +11,13 @@ import tarfile
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from itertools import chain
 from pathlib import Path
 from tarfile import PAX_FORMAT, TarInfo
 from typing import IO, Protocol, cast
 
 from edge.errors import ConfigError, WireError
+from edge.util import xattrs
 
 BLOCK_SIZE = 16 * 1024
 ARCHIVE_MODE = 0o600  # it may hold a whole database
@@ -97,27 +99,37 @@ def pack(
     """Send a file or folder as a tar archive whose top entry is ``name``; keep inner symlinks.
 
     Leaves out the inner entries named in ``exclude``. Returns a message for each other skipped one.
+    With ``keeps_owners``, extended attributes are sent too.
     """
     skipped: list[str] = []
 
     def select(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
         if member.name != name and member.name.rpartition("/")[2] in exclude:
             return None
+        if keeps_owners and not member.islnk():
+            attributes = xattrs.read(bytes(resolved / posixpath.relpath(member.name, name)))
+            member.pax_headers = xattrs.wrap_pax_headers(xattrs.to_pax_headers(attributes).items())
         return _filter_member(skipped, member, keeps_owner=keeps_owners)
 
     resolved = source.resolve()
     if not resolved.exists():
         raise ConfigError(f"cannot copy {source}: there is no such file")
     try:
-        file = cast("IO[bytes]", StreamFile(stream))
-        with tarfile.open(
-            fileobj=file, mode="w|", format=PAX_FORMAT, bufsize=BLOCK_SIZE
-        ) as archive:
+        with _open_upload(stream) as archive:
             archive.add(resolved, name, filter=select)
     except OSError as error:
         problem = f"cannot copy {error.filename or source}: {error.strerror or error}"
         raise ConfigError(problem) from error
     return skipped
+
+
+@contextmanager
+def _open_upload(stream: ByteStream) -> Iterator[tarfile.TarFile]:
+    """Yield an archive that is sent without padding, at which Podman sometimes fails."""
+    file = cast("IO[bytes]", StreamFile(stream))
+    with tarfile.open(fileobj=file, mode="w|", format=PAX_FORMAT, bufsize=BLOCK_SIZE) as archive:
+        yield archive
+        archive.offset = -len(END_MARKER)  # closing pads the offset after the marker to a record
 
 
 def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
@@ -184,6 +196,28 @@ def require_complete_tar(source: Path) -> list[str]:
         problem = f"cannot restore {source}: it is not a complete, uncompressed tar archive"
         raise ConfigError(f"{problem}; use a file that `edgectl volumes backup` saved")
     return names
+
+
+def has_xattrs(source: Path) -> bool:
+    """Return whether a folder or a complete tar file has any extended attributes."""
+    if source.is_dir():
+        return any(xattrs.read(bytes(each)) for each in chain([source], source.rglob("*")))
+    with tarfile.open(source, mode="r:") as archive:
+        return any(key.startswith(xattrs.PAX_PREFIX) for e in archive for key in e.pax_headers)
+
+
+def send_with_xattrs(source: Path, stream: ByteStream) -> None:
+    """Send a complete tar file, with its extended attributes in a form that Podman extracts."""
+    try:
+        with tarfile.open(source, mode="r:") as original, _open_upload(stream) as archive:
+            for member in original:
+                content = original.extractfile(member) if member.isreg() else None
+                kept = (e for e in member.pax_headers.items() if e[0].startswith(xattrs.PAX_PREFIX))
+                member.pax_headers = xattrs.wrap_pax_headers(kept)
+                member.type = tarfile.REGTYPE if content else member.type  # not sparse any more
+                archive.addfile(member, content)
+    except OSError as error:
+        raise ConfigError(f"cannot read {source}: {error.strerror or error}") from error
 
 
 def send_file(source: Path, stream: ByteStream) -> None:

@@ -165,13 +165,18 @@ async def _extract(
         files = ContainerFiles(context.podman, helper.name, request.title, keeps_owners=True)
         staged = await _stage_upload(files, stream)
         await _require_restorable(context, request)  # a replica may have started meanwhile
-        if request.has_top_folder and not await _has_files(context, request):
+        has_top_folder = request.has_top_folder and not await _has_files(context, request)
+        if has_top_folder:
             top = staged.stat()
         async with aclosing(folder_tar.stream_folder(staged, with_top=False)) as archive:
             await files.write(helper.folder, archive)
         if top is not None:
             await helper_containers.trigger_first_mount_chown(context, request, helper)
             await files.write(helper.folder, folder_tar.stream_top_folder(top))
+        if await podman_api.run_in_thread(folder_tar.has_xattrs, staged):
+            folder = await helper_containers.volume_path(context, request)
+            assert folder is not None  # noqa: S101 - the helper container mounts it
+            await context.copies().restore_xattrs(staged, folder, has_top_folder=has_top_folder)
     await podman_api.run_in_thread(os.sync)
 
 

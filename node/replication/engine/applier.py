@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self, assert_never
 
+from edge.util import xattrs
 from edge.util.files import write_at
 from node.replication.engine import reading
 from node.replication.engine.operations import (
@@ -70,6 +71,11 @@ class Applier:
                     _remove_unless(parent, name, "")
                 case _:
                     assert_never(operation)
+
+    def set_xattrs(self, path: bytes, wanted: xattrs.Xattrs) -> bool:
+        """Replace only an entry's extended attributes; return whether all could be set."""
+        folder, _, name = path.rpartition(b"/")
+        return xattrs.write(xattrs.entry_path(self._open_parent(folder), name), wanted)
 
     def reflink(self, path: bytes, source: int) -> bool:
         """Give a file the contents of an open one without copying; return whether that worked."""
@@ -187,6 +193,8 @@ def _set_attributes(parent: int, name: bytes, attributes: Attributes, file_mask:
         return  # a later operation has deleted it, or it is a device file of a former volume
     os.chown(name, attributes.uid, attributes.gid, dir_fd=parent, follow_symlinks=False)
     if kind != "link":
+        # A sync goes on without what the file system refuses. A move has checked that before.
+        xattrs.write(xattrs.entry_path(parent, name), attributes.extended)
         allowed = 0o7777 if kind == "folder" else file_mask
         os.chmod(name, attributes.mode & allowed, dir_fd=parent)
     times = (attributes.mtime_ns, attributes.mtime_ns)

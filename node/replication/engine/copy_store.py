@@ -19,7 +19,7 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from edge.errors import StoreError, WireError
-from edge.util import decoding, files
+from edge.util import decoding, files, xattrs
 from edge.util.units import MIB
 from node.device import checksum
 from node.replication.engine import operations, reading
@@ -31,13 +31,15 @@ from node.replication.engine.operations import (
     ListingItem,
     Operation,
     Put,
+    SetAttributes,
 )
 from node.replication.model.models import Snapshot
-from node.replication.model.problem_codes import NO_SPACE, CodedError
+from node.replication.model.problem_codes import INEXACT, NO_SPACE, CodedError
 
 SNAPSHOT_FILE = "snapshot.json"
 JOURNAL_FILE = "journal"
 PARTIAL_JOURNAL_FILE = "journal.partial"
+PROBE_FOLDER = "probe"
 LENGTH_BYTES = 4
 CHECKSUM_BYTES = 32
 SNAPSHOT_PADDING = 256
@@ -220,6 +222,17 @@ class CopyStore:
         self._journal = self._journal or JournalWriter(self.folder / PARTIAL_JOURNAL_FILE)
         self._journal.append_batch(encoded, batch)
         self._journal.growth = growth
+
+    def require_xattr_support(self, batch: list[Operation]) -> None:
+        """Raise `StoreError` unless the file system accepts each entry's extended attributes."""
+        probe = self.folder / PROBE_FOLDER
+        for change in batch:
+            if isinstance(change, SetAttributes) and change.attributes.extended:
+                probe.mkdir(exist_ok=True)
+                if not xattrs.write(bytes(probe), change.attributes.extended):
+                    name = reading.display(change.path)
+                    problem = f"its file system refuses the attributes or hard links of {name}"
+                    raise StoreError(f"{INEXACT}: {problem}")
 
     def flush(self) -> None:
         """Write an incomplete copy to disk now, so that its commit is quick."""

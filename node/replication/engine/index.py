@@ -165,4 +165,6 @@ def open_scratch_database(folder: Path, schema: str) -> sqlite3.Connection:
 
 def encode(value: Shape | Attributes) -> bytes:
     """Encode a value for an `IndexEntry`."""
+    if isinstance(value, Attributes) and not value.extended:
+        return msgspec.msgpack.encode(value.basic)
     return msgspec.msgpack.encode(value)

@@ -48,6 +48,8 @@ class SendJob(Struct, frozen=True, kw_only=True, tag=True):
     position: Position = Position()
     exclude: tuple[str, ...] = ()
     """The patterns of the paths to leave out. Each begins with a volume's name."""
+    is_exact: bool = False
+    """As in `SyncOffer`."""
 
 
 class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
@@ -66,6 +68,8 @@ class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
     """For a local copy: `SendJob.volumes`, so that a first sync that cannot fit never begins."""
     exclude: tuple[str, ...] = ()
     """For a local copy: `SendJob.exclude`."""
+    is_exact: bool = False
+    """As in `SyncOffer`."""
 
 
 class CheckJob(Struct, frozen=True, kw_only=True, tag=True):
@@ -150,7 +154,10 @@ class SealJob(Struct, frozen=True, tag=True):
 
 
 class RenameJob(Struct, frozen=True, tag=True):
-    """Rename a folder over a missing or empty one. A missing source counts as already renamed."""
+    """Rename a folder over a missing or empty one. A missing source counts as already renamed.
+
+    A folder that leaves the store gets its hard links back.
+    """
 
     source: str
     target: str
@@ -177,6 +184,15 @@ class RemoveFilesJob(Struct, frozen=True, kw_only=True, tag=True):
     is_dry_run: bool
 
 
+class RestoreXattrsJob(Struct, frozen=True, kw_only=True, tag=True):
+    """Give a restored volume the extended attributes of the folder that its files came from."""
+
+    staged: str
+    volume: str
+    has_top_folder: bool
+    """Whether the volume's own folder gets them too."""
+
+
 SpareJob = PrepareJob | DropSparesJob | CloneSizeJob
 MaintenanceJob = InspectJob | SealJob | RenameJob | MarkJob | DeleteJob | RegroupJob
 Job = (
@@ -189,6 +205,7 @@ Job = (
     | SpareJob
     | ExportJob
     | RemoveFilesJob
+    | RestoreXattrsJob
     | MaintenanceJob
 )
 

@@ -38,9 +38,11 @@ from node.replication.engine import (
     copy_store,
     file_removal,
     freezer,
+    hard_links,
     jobs,
     markers,
     progress,
+    restored_xattrs,
     transfer,
 )
 from node.replication.engine.applier import Applier
@@ -138,6 +140,9 @@ class JobRunner:
             return transfer.receive(job, self._sockets[1], state.copy, self._store.points)
         if isinstance(job, jobs.RemoveFilesJob):
             return file_removal.remove_files(job)
+        if isinstance(job, jobs.RestoreXattrsJob):
+            restored_xattrs.restore_xattrs(job)
+            return JobResult()
         if isinstance(job, jobs.BackupJob):
             return self._back_up(job)
         if isinstance(job, jobs.SpareJob):
@@ -175,7 +180,7 @@ class JobRunner:
             case jobs.SealJob():
                 copy.seal()
             case jobs.RenameJob(source, target):
-                _rename(Path(source), Path(target))
+                _rename(Path(source), Path(target), self._store.folder)
             case jobs.MarkJob(snapshot):
                 with freezing.releasing(points, copy, job):
                     copy.mark(snapshot)
@@ -250,6 +255,8 @@ class JobRunner:
             taker.precopy()
             taker.finish_paused(controls)
             taker.confirm()
+        for volume in job.volumes:
+            hard_links.restore_links(copy.data / volume)
         return taker.result(is_committed=True)
 
     def _check(self) -> None:
@@ -271,8 +278,10 @@ def _release_free_memory() -> None:
         trim(0)
 
 
-def _rename(source: Path, target: Path) -> None:
+def _rename(source: Path, target: Path, store: Path) -> None:
     if source.exists():
+        if source.is_relative_to(store) and not target.is_relative_to(store):
+            hard_links.restore_links(source)
         source.rename(target)
     for folder in (target.parent, source.parent):
         if folder.exists():

@@ -14,8 +14,8 @@ import msgspec
 from msgspec import Meta, Struct
 
 from edge.errors import WireError
-from edge.util import decoding
-from edge.util.units import MIB
+from edge.util import decoding, xattrs
+from edge.util.units import KIB, MIB
 
 BLOCK_BYTES = 4096
 """Blocks are compared one by one."""
@@ -25,6 +25,10 @@ DIGEST_BYTES = 16
 QUICK_HASH_BITS = 64
 BATCH_MAX_BYTES = 4 * MIB
 SET_ID_BITS = 0o6000
+XATTRS_MAX_BYTES = 256 * KIB
+"""The most bytes of one entry's extended attributes, so that a batch keeps within its limit."""
+LINK_XATTR = xattrs.RESERVED_PREFIX + b"link"
+"""In a copy: the same value marks the files that are hard links of each other in the volume."""
 MAX_DEPTH = 200
 NAME_MAX_BYTES = 255
 ZERO_BLOCK, ZERO_DIGEST = bytes(BLOCK_BYTES), bytes(DIGEST_BYTES)
@@ -51,6 +55,13 @@ class Attributes(Struct, frozen=True, array_like=True):
     gid: OwnerId
     mode: Annotated[int, Meta(ge=0, le=0o7777)]
     mtime_ns: Annotated[int, Meta(ge=-(1 << 63), le=(1 << 63) - 1)]
+    extended: xattrs.Xattrs = ()
+    """The extended attributes, with ACLs and `LINK_XATTR`. Release 0.6.0 ignores this field."""
+
+    @property
+    def basic(self) -> tuple[int, int, int, int]:
+        """Return what release 0.6.0 encodes, for the digests that both releases store."""
+        return self.uid, self.gid, self.mode, self.mtime_ns
 
 
 class _Operation(Struct, frozen=True, array_like=True):
@@ -142,7 +153,13 @@ def encoded_size(item: Operation | ListingItem | Cut) -> int:
     match item:
         case Write(data=content) | Digests(digests=content) | Put(shape=Shape(target=content)):
             return 64 + len(item.path) + len(content)
+        case SetAttributes(attributes=Attributes(extended=extended)) if extended:
+            return 64 + len(item.path) + xattrs_size(extended)
     return 64 + len(item.path)
+
+
+def xattrs_size(extended: xattrs.Xattrs) -> int:
+    return sum(16 + len(name) + len(value) for name, value in extended)
 
 
 def encode_batch(items: Sequence[Operation | ListingItem | Cut]) -> bytes:
@@ -170,5 +187,7 @@ def check_operation(operation: Operation, volumes: Collection[bytes]) -> None:
         is_valid &= shape.kind != "link" or (bool(shape.target) and b"\0" not in shape.target)
     elif isinstance(operation, Write):
         is_valid &= len(names) > 1
+    elif isinstance(operation, SetAttributes):
+        is_valid &= xattrs_size(operation.attributes.extended) <= XATTRS_MAX_BYTES
     if not is_valid or not (names[0] in volumes or isinstance(operation, Delete)):
         raise WireError(f"cannot apply a change to {operation.path[:200]!r}: invalid path")

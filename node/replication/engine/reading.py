@@ -8,10 +8,13 @@ from collections.abc import Collection, Generator, Iterator
 from contextlib import contextmanager
 
 from edge.errors import StoreError
+from edge.util import xattrs
 from node.replication.engine import operations
 from node.replication.engine.operations import (
     CHUNK_BYTES,
+    LINK_XATTR,
     MAX_DEPTH,
+    XATTRS_MAX_BYTES,
     Attributes,
     Digests,
     Kind,
@@ -22,6 +25,8 @@ from node.replication.engine.operations import (
 )
 
 OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOATIME
+FIFO_FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
+"""Opening a FIFO for reading would wake a program that waits to write to it."""
 KINDS: dict[int, Kind] = {
     stat.S_IFDIR: "folder",
     stat.S_IFREG: "file",
@@ -38,7 +43,7 @@ REPLACED_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENX
 def open_entry(
     parent: int | None, name: bytes, listed: os.stat_result
 ) -> Iterator[tuple[int, os.stat_result, bytes] | None]:
-    """Yield an entry's descriptor (-1 for a link or FIFO), status and link target.
+    """Yield an entry's descriptor (-1 for a link), status and link target.
 
     Yields None if the entry is gone, or no longer has the type of ``listed``.
     """
@@ -48,8 +53,8 @@ def open_entry(
     try:
         if kind == "link":
             target = os.readlink(name, dir_fd=parent)
-        elif kind != "fifo":
-            descriptor = os.open(name, OPEN_FLAGS, dir_fd=parent)
+        else:
+            descriptor = os.open(name, FIFO_FLAGS if kind == "fifo" else OPEN_FLAGS, dir_fd=parent)
     except OSError as error:
         if error.errno not in REPLACED_ERRNOS:
             raise
@@ -86,10 +91,34 @@ def shape_of(status: os.stat_result, target: bytes) -> Shape:
     return Shape(kind, status.st_size if kind == "file" else 0, target)
 
 
-def attributes_of(status: os.stat_result) -> Attributes:
-    return Attributes(
-        status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode), status.st_mtime_ns
-    )
+def read_xattrs(descriptor: int, status: os.stat_result) -> xattrs.Xattrs:
+    """Return all extended attributes of an entry from `open_entry`."""
+    if stat.S_ISFIFO(status.st_mode):
+        return xattrs.read(b"/proc/self/fd/%d" % descriptor, follow=True)
+    return xattrs.read(descriptor) if descriptor >= 0 else ()
+
+
+def read_attributes(descriptor: int, status: os.stat_result) -> tuple[Attributes, str]:
+    """Return the attributes that a copy keeps of an entry, and what they omit, or "".
+
+    A privileged attribute is omitted, because a peer must not plant a program with capabilities.
+    """
+    omitted = ""
+    extended = read_xattrs(descriptor, status)
+    if status.st_nlink > 1 and stat.S_ISREG(status.st_mode):
+        extended = tuple(sorted({**dict(extended), LINK_XATTR: b"%d" % status.st_ino}.items()))
+    elif status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode):
+        omitted = "hard links to symbolic links or pipes"
+    if extended:
+        kept = tuple(each for each in extended if xattrs.is_unprivileged(each[0]))
+        if operations.xattrs_size(kept) > XATTRS_MAX_BYTES:
+            kept = ()
+            omitted = "very large extended attributes"
+        elif kept != extended:
+            omitted = "file capabilities or other privileged extended attributes"
+        extended = kept
+    mode = stat.S_IMODE(status.st_mode)
+    return Attributes(status.st_uid, status.st_gid, mode, status.st_mtime_ns, extended), omitted
 
 
 def data_chunks(descriptor: int, size: int, offset: int = 0) -> Iterator[int]:
@@ -132,7 +161,7 @@ def list_copy(
             entry, status, target = opened
             shape = shape_of(status, target)
             yield Put(child, shape)
-            yield SetAttributes(child, attributes_of(status))
+            yield SetAttributes(child, read_attributes(entry, status)[0])
             if shape.kind == "folder":
                 yield from list_copy(entry, child)
             for chunk in data_chunks(entry, shape.size):

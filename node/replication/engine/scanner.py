@@ -19,6 +19,7 @@ from node.replication.engine.index import CopyIndex, IndexEntry
 from node.replication.engine.operations import (
     CHUNK_BYTES,
     SET_ID_BITS,
+    Attributes,
     Delete,
     Operation,
     Put,
@@ -161,11 +162,8 @@ class ScanPass:
             for operation in self._contents(descriptor, path, shape, old, is_settled=is_settled):
                 is_changed |= path in {operation.path, operation.path.rpartition(b"/")[0]}
                 yield operation
+            attributes = self._attributes(descriptor, path, status)
             self._require_unchanged(path, status if descriptor < 0 else os.fstat(descriptor))
-        attributes = reading.attributes_of(status)
-        if shape.kind == "file" and attributes.mode & SET_ID_BITS and not self._keeps_set_id:
-            self.omitted["set-user-ID and set-group-ID bits"] = reading.display(path)
-            attributes = msgspec.structs.replace(attributes, mode=attributes.mode & ~SET_ID_BITS)
         stamp = _stamp(status) if is_settled and shape.kind != "folder" else ""
         new = IndexEntry(copy_index.encode(shape), copy_index.encode(attributes), stamp)
         if is_changed or old is None or old.attributes != new.attributes:
@@ -174,6 +172,19 @@ class ScanPass:
             self._index.set_entry(path, new)
         self.read_files += shape.kind != "folder"
         self._unsettled_bytes += 0 if is_settled else shape.size
+
+    def _attributes(self, descriptor: int, path: bytes, status: os.stat_result) -> Attributes:
+        attributes, omitted = reading.read_attributes(descriptor, status)
+        if omitted:
+            self.omitted[omitted] = reading.display(path)
+        if (
+            stat.S_ISREG(status.st_mode)
+            and attributes.mode & SET_ID_BITS
+            and not self._keeps_set_id
+        ):
+            self.omitted["set-user-ID and set-group-ID bits"] = reading.display(path)
+            return msgspec.structs.replace(attributes, mode=attributes.mode & ~SET_ID_BITS)
+        return attributes
 
     def _contents(
         self,

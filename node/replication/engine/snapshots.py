@@ -70,6 +70,8 @@ class SnapshotTaker(Struct, kw_only=True):
     keeps_set_id: bool = False
     exclude: Sequence[str] = ()
     """As in `SendJob`."""
+    omitted: dict[str, str] = field(default_factory=dict)
+    """As in `JobResult`. Each pass adds to it as it goes."""
     has_changes: bool = False
     taken_at: float = 0.0
     _quick_hashes: QuickHashes | None = None
@@ -77,7 +79,6 @@ class SnapshotTaker(Struct, kw_only=True):
     """Seconds that a pause would take at least, judging by the last pass."""
     _paused: float = 0.0
     _changed_bytes: int = 0
-    _omitted: dict[str, str] = field(default_factory=dict)
 
     def result(self, *, is_committed: bool) -> JobResult:
         """Return what was copied."""
@@ -85,7 +86,7 @@ class SnapshotTaker(Struct, kw_only=True):
             taken_at=self.taken_at if is_committed else None,
             paused=self._paused,
             changed_bytes=self._changed_bytes,
-            omitted=self._omitted,
+            omitted=self.omitted,
         )
 
     def precopy(self) -> None:
@@ -148,12 +149,12 @@ class SnapshotTaker(Struct, kw_only=True):
         changes = []
         size = 0
         scan = self._frozen_pass(check)
+        scan.omitted = self.omitted
         for operation in scan.changes(self.volumes, self._quick_hashes, self.exclude):
             changes.append(operation)
             if (size := size + operations.encoded_size(operation)) > PAUSE_MAX_BYTES:
                 raise TemporaryError(f"{TOO_FAST}: over {PAUSE_MAX_BYTES // MIB} MiB in each pass")
         check()  # otherwise the containers have been resumed already
-        self._omitted |= scan.omitted
         return changes
 
     def _frozen_pass(self, check: Callable[[], None]) -> ScanPass:
@@ -163,8 +164,8 @@ class SnapshotTaker(Struct, kw_only=True):
         return ScanPass(self.index, self.check, keeps_set_id=self.keeps_set_id, settler=settler)
 
     def _run(self, scan: ScanPass, quick_hashes: QuickHashes | None = None) -> ScanPass:
+        scan.omitted = self.omitted
         self._emit_all(scan.changes(self.volumes, quick_hashes, self.exclude))
-        self._omitted |= scan.omitted
         return scan
 
     def _emit_all(self, changes: Iterable[Operation]) -> None:

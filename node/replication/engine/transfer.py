@@ -21,11 +21,11 @@ from msgspec.structs import replace
 from edge.errors import EdgeError, Unreachable, WireError
 from edge.sealed_socket import SealedChannel
 from edge.util import decoding
-from node.replication.engine import freezer, markers, operations, snapshots
+from node.replication.engine import freezer, markers, operations, reading, snapshots
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobResult, ReceiveJob, SendJob
-from node.replication.engine.operations import BATCH_MAX_BYTES, Operation
+from node.replication.engine.operations import BATCH_MAX_BYTES, Operation, SetAttributes
 from node.replication.engine.points.folder import STORAGE_ERRORS
 from node.replication.engine.points.store import PointStore
 from node.replication.engine.points.taking import PointTaker
@@ -36,6 +36,9 @@ from node.replication.model.problem_codes import CodedError
 
 OPEN, RESET, LISTING, READY, CHANGES, END, DONE, ERROR = (bytes([each]) for each in b"oslrcedx")
 """The kinds of frames."""
+KEEPS_XATTRS = b"x"
+"""The body of `RESET` from a receiver that keeps extended attributes; 0.6.0 sends none."""
+OMITTED_BY_OLD_PEER = "extended attributes and hard links on a device with Tutti 0.6.0"
 HANDSHAKE_TIMEOUT = 60.0
 FRAME_TIMEOUT = 3600.0
 """Seconds to wait for a frame, which large files can delay.
@@ -76,6 +79,7 @@ class SenderState(Struct):
     """When the index was built from the copy's contents, in seconds since boot."""
     committed: Position | None = None
     """The last committed sync that the index describes."""
+    keeps_xattrs: bool = False
 
     def clear(self) -> None:
         self.committed = None
@@ -116,7 +120,10 @@ class Sender(Struct, kw_only=True):
         index, is_pending = self._open(channel)
         ready_at = seconds_since_boot()
 
+        omitted: dict[str, str] = {}
+
         def emit(batch: list[Operation]) -> None:
+            self._check_omissions(batch, omitted)
             if select.select([self.connection], [], [], 0)[0]:
                 _expect(channel, b"")  # the receiver has failed
             channel.send(CHANGES, operations.encode_batch(batch), FRAME_TIMEOUT)
@@ -129,6 +136,7 @@ class Sender(Struct, kw_only=True):
             on_pause=self.on_pause,
             notes=self.notes,
             exclude=self.job.exclude,
+            omitted=omitted,
         )
         mode = self.job.mode
         is_unchanged = False
@@ -139,6 +147,7 @@ class Sender(Struct, kw_only=True):
             is_unchanged = mode == "snapshot" and not (taker.has_changes or is_pending)
         if mode == "snapshot" and not is_unchanged:
             taker.finish_paused(controls)
+        self._check_omissions([], omitted)
         if self.job.is_for_point:
             taker.confirm()
         if self.job.marker and mode != "precopy" and not is_unchanged:
@@ -150,6 +159,18 @@ class Sender(Struct, kw_only=True):
         channel.send(END, msgspec.msgpack.encode(end), FRAME_TIMEOUT)
         self.state.token = _expect(channel, DONE)[1]
         return taker.result(is_committed=mode != "precopy")
+
+    def _check_omissions(self, batch: list[Operation], omitted: dict[str, str]) -> None:
+        """Note what an older neighbour drops, and raise if an exact copy would omit anything."""
+        if not self.state.keeps_xattrs:
+            for change in batch:
+                if isinstance(change, SetAttributes) and change.attributes.extended:
+                    omitted[OMITTED_BY_OLD_PEER] = reading.display(change.path)
+        if omitted and self.job.is_exact:
+            what, example = next(iter(omitted.items()))
+            remedy = "upgrade that device" if what == OMITTED_BY_OLD_PEER else "remove them first"
+            problem = f"a copy omits {what}, such as {example}; {remedy}"
+            raise CodedError(f"{problem_codes.INEXACT}: {problem}", "inexact")
 
     def _open(self, channel: SealedChannel) -> tuple[CopyIndex, bool]:
         """Return an index of the copy, and whether the copy needs a commit even without changes."""
@@ -164,6 +185,7 @@ class Sender(Struct, kw_only=True):
             self.state.clear()
             self.state.index = CopyIndex(self.folder)
             self.state.listed_at = seconds_since_boot()
+            self.state.keeps_xattrs = kind == RESET and body == KEEPS_XATTRS
         count = 0
         while kind != READY:
             kind, body = _expect(channel, LISTING + READY)
@@ -209,7 +231,7 @@ def _receive(
     is_known = _expect(channel, OPEN)[1] == known and bool(known)
     if not (is_trusted := is_known and store.fingerprint() == state.fingerprint):
         store.recover()
-        channel.send(RESET, b"", FRAME_TIMEOUT)
+        channel.send(RESET, KEEPS_XATTRS, FRAME_TIMEOUT)
         for items in snapshots.batches(store.listing()):
             channel.send(LISTING, operations.encode_batch(items), FRAME_TIMEOUT)
     taker.require_room()
@@ -223,6 +245,8 @@ def _receive(
         batch = operations.decode_batch(frame[1], operations.OPERATIONS_DECODER)
         for operation in batch:
             operations.check_operation(operation, volumes)
+        if job.is_exact:
+            store.require_xattr_support(batch)
         taker.receive(frame[1], batch)
     end = decoding.decode(
         frame[1], End, "cannot decode the end of the sync", codec=decoding.MSGPACK

@@ -27,6 +27,8 @@ class SyncOffer(Struct, frozen=True, kw_only=True):
     follows_volumes: bool = False
     """Whether the sender keeps one history across edits of the manifest; 0.3.0 does not."""
     takeovers: Annotated[tuple[Takeover, ...], Meta(max_length=32)] = ()
+    is_exact: bool = False
+    """Whether to fail rather than omit anything, because a move then deletes the original."""
 
 
 class LocalSync(Struct, frozen=True, kw_only=True):

@@ -8,11 +8,14 @@ from typing import Literal
 
 from edge.errors import EdgeError
 
-ProblemCode = Literal["", "no-point", "no-space", "no-space-for-point", "no-volumes", "unreachable"]
+ProblemCode = Literal[
+    "", "inexact", "no-point", "no-space", "no-space-for-point", "no-volumes", "unreachable"
+]
 """The code is empty for a success, and for a failure that needs no special treatment."""
 NO_SPACE_CODES: tuple[ProblemCode, ...] = ("no-space", "no-space-for-point")
 NO_POINT_CODES: tuple[ProblemCode, ...] = ("no-point", "no-space-for-point")
 
+INEXACT = "cannot make an exact copy"
 NO_SPACE = "not enough disk space"
 NO_POINT = "cannot keep a restore point, so syncs wait until the workload is healthy"
 NO_SPACE_FOR_POINT = "the disk was too full to keep it"
@@ -39,6 +42,8 @@ def classify(error: BaseException) -> ProblemCode:
 
 def parse_peer_error(text: str) -> ProblemCode:
     """Return the code of the error that the other end of a sync has sent."""
+    if text.startswith(INEXACT):
+        return "inexact"
     signs = (NO_SPACE, NO_SPACE_FOR_POINT, *_SYSTEM_DISK_FULL)
     is_full = any(each in text.lower() for each in signs)
     if text.startswith(NO_POINT):

@@ -49,6 +49,8 @@ class Move(Struct, kw_only=True):
     problem: str = ""
     """Set when the move has failed."""
     _errors: dict[str, str] = field(default_factory=dict)
+    _inexact: dict[str, str] = field(default_factory=dict)
+    """The errors of the targets that cannot get an exact copy. A retry would not help."""
     _round: int = 0
     _copies: int = 0
     _is_copied: bool = False
@@ -83,6 +85,8 @@ class Move(Struct, kw_only=True):
 
     def record(self, result: OrderResult, now: float, name: str) -> None:
         """Record the end of a sync; ``name`` is the target device's name."""
+        if result.code == "inexact":
+            self._inexact[self.target] = result.problem
         if self.is_stopping and result.problem and self._may_start_again(now):
             self._has_started_again = True
             self.is_stopping = False
@@ -113,10 +117,11 @@ class Move(Struct, kw_only=True):
         self.target = next((each for each in untried if each in inputs.reachable), "")
         if self.target:
             return
-        if self._round < len(RETRY_DELAYS):
+        is_hopeless = self._inexact and self._inexact.keys() >= {*targets}
+        if self._round < len(RETRY_DELAYS) and not is_hopeless:
             self._next_at = inputs.now + RETRY_DELAYS[self._round]
             self._round += 1
-            self._errors = {}
+            self._errors = dict(self._inexact)
             return
         only = self.goal.target
         refused = {each: why for each, why in inputs.refusals.items() if only in {"", each}}

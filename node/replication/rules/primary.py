@@ -582,6 +582,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             freezes_points=mode == "precopy" and cause != "shutdown",
             follows_volumes=True,
             takeovers=history.divergence.takeovers,
+            is_exact=mode != "snapshot" and cause != "shutdown",  # a failover would lose more
         )
         verify = mode == "precopy" and self.move is not None and self.move.needs_verification
         return SendOrder(

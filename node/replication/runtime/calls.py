@@ -24,6 +24,7 @@ from node.replication.engine.jobs import (
     STORE_FOLDER,
     InspectJob,
     RemoveFilesJob,
+    RestoreXattrsJob,
 )
 from node.replication.model.inputs import UnitInput
 from node.replication.model.orders import InspectOrder
@@ -100,6 +101,12 @@ class CopyCommands:
         )
         result = await self._service.require(BACKUPS_FOLDER, job, folder.parents[1] / STORE_FOLDER)
         return MatchedFiles(first=result.matches, count=result.match_count)
+
+    async def restore_xattrs(self, staged: Path, folder: Path, *, has_top_folder: bool) -> None:
+        job = RestoreXattrsJob(
+            staged=str(staged), volume=str(folder), has_top_folder=has_top_folder
+        )
+        await self._service.require(BACKUPS_FOLDER, job, folder.parents[1] / STORE_FOLDER)
 
     async def promote(self, request: PromoteVolumeRequest) -> str:
         """Make a version on this device the original; return a line for the user."""

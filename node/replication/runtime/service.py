@@ -132,7 +132,8 @@ class ReplicationService(OptionalService):
                 advice = "stop the workload to back it up without a snapshot"
                 raise ConfigError(f"cannot take a snapshot: {result.problem}; {advice}")
             for kind, example in result.omitted.items():
-                raise ConfigError(f"cannot back up {kind}, such as {example}; remove them")
+                advice = "remove them" if kind == "device files" else "stop the workload first"
+                raise ConfigError(f"cannot back up {kind}, such as {example}; {advice}")
             yield store / name / jobs.DATA_FOLDER / "volume"
         finally:
             self._note_pause(slots, False)  # noqa: FBT003 - as the callback
@@ -354,6 +355,7 @@ class ReplicationService(OptionalService):
             marker=order.marker,
             position=order.offer.snapshot.position,
             exclude=order.local.exclude if order.local else (),
+            is_exact=order.offer.is_exact,
         )
 
     async def _sync_locally(
@@ -442,6 +444,7 @@ class ReplicationService(OptionalService):
             copy_age=order.copy_age,
             needs_point=order.offer.needs_point,
             freezes_points=order.offer.freezes_points,
+            is_exact=order.offer.is_exact,
         )
         result = await self._run_job(unit, job, session.connection)
         if result.snapshot and result.taken_at is not None:

@@ -11,6 +11,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import archive, call_client, data_holders, volumes
 from edge.ctl.volumes import versions
 from edge.ctl.volumes.rows import BackupRow, VersionRow, VolumeRow
+from edge.model.replication import XATTRS_FEATURE
 from edge.placement.volumes import workloads_owning_volume
 from edge.remote.bodies import BackUpVolumeRequest, RestoreVolumeRequest, VolumeRequest
 from edge.status.older_releases import legacy_status
@@ -146,10 +147,17 @@ def upload_archive(
     exclude: tuple[str, ...] = (),
 ) -> str:
     """Send an archive or a folder, and return the device's response once it is extracted."""
+    has_xattrs = archive.has_xattrs(source)
+    rows = (each for each in fleet.snapshot.nodes() if each.name == node)
+    if has_xattrs and any(XATTRS_FEATURE not in each.features for each in rows):
+        problem = f"cannot restore {source}: {node} would drop its extended attributes"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; upgrade it with `edgectl upgrade`")
     with call_client.open_call(fleet, node, "volume-restore", request) as stream:
         if source.is_dir():
             for skipped in archive.pack(source, ".", stream, exclude, keeps_owners=True):
                 terminal.print_message(f"skipped {skipped}")
+        elif has_xattrs:
+            archive.send_with_xattrs(source, stream)
         else:
             archive.send_file(source, stream)
         stream.send_eof()

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from pathlib import Path
 
-from node.replication.engine import index, reading
+from node.replication.engine import index
 from node.replication.engine.applier import open_folder
 from node.replication.engine.operations import (
     BLOCK_BYTES,
@@ -112,7 +112,7 @@ class DeltaIndex:
             yield Delete(path)
         else:
             yield Put(path, entry.shape)
-            yield SetAttributes(path, reading.attributes_of(entry.status))
+            yield SetAttributes(path, entry.attributes)
 
     def _save_overwritten(self, entry: trees.TreeEntry, change: Write) -> Iterator[Write]:
         skipped = change.offset % BLOCK_BYTES

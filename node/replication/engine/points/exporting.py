@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from edge.errors import StoreError, TemporaryError
 from edge.util import files
+from node.replication.engine import hard_links
 from node.replication.engine.applier import sync_file_system
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.jobs import BACKUPS_FOLDER, STAGED_FOLDER, ExportJob, JobResult
@@ -32,6 +33,8 @@ def export(
         writer = TreeWriter(target.data, check=check)
         with folder.locked():
             volumes = (_export_point if job.point else _export_copy)(job, folder, writer)
+        for volume in volumes:
+            hard_links.restore_links(target.data / volume.name)
         sync_file_system(target.data)
     except STORAGE_ERRORS:
         with suppress(*STORAGE_ERRORS):

@@ -19,6 +19,7 @@ from node.replication.engine.operations import (
     BLOCK_BYTES,
     CHUNK_BYTES,
     DIGEST_BYTES,
+    Attributes,
     Operation,
     Put,
     SetAttributes,
@@ -42,6 +43,10 @@ class TreeEntry(NamedTuple):
     @property
     def shape(self) -> Shape:
         return reading.shape_of(self.status, self.target)
+
+    @property
+    def attributes(self) -> Attributes:
+        return reading.read_attributes(self.descriptor, self.status)[0]
 
     @property
     def size(self) -> int:
@@ -147,7 +152,7 @@ def volume_digest(base: Path, volume: str) -> bytes:
     """Return a digest of a volume's names, attributes and contents, in whatever order they are."""
     total = 0
     for entry in entries(base, volume):
-        description = (entry.path, entry.shape, reading.attributes_of(entry.status))
+        description = (entry.path, entry.shape, entry.attributes.basic)
         digest = hashlib.sha256(msgspec.msgpack.encode(description))
         for write in file_contents(entry):
             digest.update(msgspec.msgpack.encode((write.offset, len(write.data))))
@@ -189,7 +194,7 @@ class TreeWriter(NamedTuple):
                     copy_store.require_space(self.folder, needed)  # before the time is spent
                     self._apply(applier, file_contents(entry))
                 remaining -= entry.size
-                applier.apply([SetAttributes(entry.path, reading.attributes_of(entry.status))])
+                applier.apply([SetAttributes(entry.path, entry.attributes)])
 
     def apply(self, changes: Iterable[Operation]) -> None:
         with Applier(self.folder, keeps_set_id=True) as applier:
