@@ -255,16 +255,18 @@ def test_a_rename_leaves_an_image_volume_behind_and_keeps_a_named_one(
 
 
 @pytest.mark.long
-def test_a_failover_is_reported_and_can_be_undone(lab: Lab) -> None:
+def test_a_start_without_the_data_of_a_lost_device_is_reported_and_can_be_undone(lab: Lab) -> None:
     database = Database(lab, "moves", failover="")
     database.set_password("first")
-    assert "WITHOUT" in database.deploy()
+    database.deploy()
     database.fill()
     node = database.replica["node"]
     lab.lab("kill", node)
+    lab.edgectl("node", "drain", node, "--leave-data")
     wait(lambda: database.replica["healthy"] and database.replica["node"] != node, "it")
     lab.lab("boot", node)
     wait(lambda: database.states().get(node) == "left-behind", "the old volume")
+    lab.edgectl("node", "uncordon", node)
     wait(
         lambda: "data-left-behind" in lab.edgectl("alerts", "-o", "json", code=None).stdout,
         "the alert",
@@ -277,7 +279,7 @@ def test_a_failover_is_reported_and_can_be_undone(lab: Lab) -> None:
 @pytest.mark.long
 def test_rows_survive_a_site_power_cut_and_a_late_boot(lab: Lab) -> None:
     """The takeover of a stateless replica shows that the usual delay is over."""
-    database = Database(lab, "late", failover='failover = "available"\n')
+    database = Database(lab, "late", failover="")
     database.set_password("first")
     database.deploy()
     node = database.replica["node"]
@@ -289,7 +291,7 @@ def test_rows_survive_a_site_power_cut_and_a_late_boot(lab: Lab) -> None:
     lab.lab("kill", node)
     lab.lab("boot", other)
     wait(lambda: len(lab.containers(other, "web")) == 2, "the stateless takeover")
-    wait(lambda: "booting" in lab.edgectl("ps", "late").stdout, "the reason", within=180)
+    wait(lambda: not database.replica["healthy"], "the hub's report", within=180)
     assert lab.containers(other, "late") == []
     lab.lab("boot", node)
     database.wait_for_login()

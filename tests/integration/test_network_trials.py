@@ -30,7 +30,6 @@ image = "REGISTRY/web:1"
 sites = ["shop"]
 ports = ["8080:80"]
 volumes = ["data:/data"]
-failover = "available"
 """
 DB_SLOT = "shop/db.1"
 

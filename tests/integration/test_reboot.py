@@ -49,7 +49,6 @@ user = "0"
 stop_signal = "SIGUSR1"
 ports = ["8081:80"]
 volumes = ["data:/data"]
-failover = "available"
 """
 
 

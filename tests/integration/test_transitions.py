@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import labs, writer_log
+from tests.support import labs, postgres_image, writer_log
 from tests.support.labs import Lab, wait
 from tests.support.replicated_databases import events
 from tests.support.strict_shop import (
@@ -25,6 +25,7 @@ from tests.support.writer_log import TIMEOUT, WriterLog
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 MOVE_FAILED = 6
+CACHE = f'volumes = ["data:{postgres_image.DATA}:cache"]\n'
 
 
 @pytest.fixture
@@ -37,7 +38,7 @@ def site(tmp_path: Path) -> Iterator[Lab]:
 
 @pytest.mark.parametrize("has_data", [False, True], ids=["without_uplink", "isolated_with_data"])
 def test_rename_during_a_split_has_one_writer(site: Lab, has_data: bool) -> None:
-    settings = REPLICATED if has_data else ""
+    settings = REPLICATED if has_data else CACHE
     deploy(site, settings)
     with checked_writers(site) as log:
         owner = log.wait_for_write().node
