@@ -241,6 +241,9 @@ def _find_losses(
     originals = {(each.deployment, each.volume): each for each in used}
     copies = {(each.deployment, each.volume): each for each in _replicated_volumes(report, ledger)}
     for volume in (copies | originals).values():
+        deployment = ledger.deployments.get(volume.deployment)
+        if deployment and volume.volume in volumes.cache_volumes(deployment.workloads):
+            continue
         if _has_leader(volume.slot, ledger):
             is_lost = _was_last_copy(volume, device, ledger, reports)
         else:

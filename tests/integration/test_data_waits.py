@@ -95,7 +95,7 @@ def test_drain_with_leave_data_releases_the_replica_of_a_dead_device(lab: Lab, h
     wait(lambda: any(healthy(lab, e, "notes") for e in others), "the empty start", within=120)
     lab.lab("boot", home)
     lab.edgectl("node", "uncordon", home)
-    reattach = ("volumes", "reattach", f"notes/data@{home}", "--yes")
+    reattach = ("volumes", "reattach", f"notes/data@{home}", "--yes", "--leave-data")
     wait(lambda: not lab.edgectl(*reattach, code=None).returncode, "the return", within=120)
     assert lab.edgectl(*READ).stdout == "rows\n"
     lab.edgectl("delete", "notes", "--yes")

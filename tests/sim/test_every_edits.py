@@ -51,10 +51,9 @@ def running_databases(world) -> list[tuple[str, int]]:
 
 @EDITS
 @GROUPS
-@pytest.mark.parametrize("failover", ["none", "available", "strict"])
-def test_a_replica_stays_with_its_volume(world, old, new, together, failover):
+def test_a_replica_stays_with_its_volume(world, old, new, together):
     deploy_on_n3(world, DB | old, together=together)
-    assert deploy_db(world, DB | new | {"failover": failover}, together=together) == ExitCode.OK
+    assert deploy_db(world, DB | new, together=together) == ExitCode.OK
     assert running_databases(world.run_for(20)) == [("n3", 2)]
 
 
@@ -74,10 +73,11 @@ def test_a_replica_without_failover_waits_for_its_device(world, old, new, togeth
 
 @EDITS
 @GROUPS
-def test_data_that_a_failover_leaves_behind_is_reported(world, old, new, together):
+def test_data_that_a_drain_leaves_behind_is_reported(world, old, new, together):
     deploy_on_n3(world, PINNED | old, together=together)
     world.nodes["n3"].cut_power()
-    deploy_db(world.run_for(5), DB | new | {"failover": "available"}, together=together)
+    deploy_db(world.run_for(5), PINNED | new, together=together)
+    run(world, "node drain n3 --leave-data")
     assert devices_used(world.run_for(60)) != {"n3"}
     world.nodes["n3"].boot()
     assert run(world.run_for(200), "status") == ExitCode.FAILURE

@@ -142,7 +142,7 @@ def test_rollback_to_none_ends_a_second_copy_when_the_split_heals(world, mode, n
 
 @pytest.mark.parametrize("side", ["owner", "standbys"])
 def test_rollback_to_none_never_stops_the_only_original_of_a_volume(world, side) -> None:
-    pinned = {"db": NONE | {"volumes": ["data:/data"]}}
+    pinned = {"db": NONE | {"volumes": ["data:/data:cache"]}}
     abort_and_heal(world, fail_over_in_a_rollout(world, pinned, "available", side))
     assert world.container_runs[0].is_running
 

@@ -9,13 +9,15 @@ from tests.sim.enumeration.transitions import DATA, OLD, PINNED, ROLLING, VOLUME
 
 pytestmark = pytest.mark.long
 REMOUNTED_AT = 45.0
+REPLICATED = DATA | {"failover": "available"}
 
 
 def remount(settings: dict, rollout: dict, outage: float, devices: int = 3) -> Script:
     """The original is on n1, which loses power 15 seconds before the last deploy."""
+    unmount = deploy(db=OLD)
     steps: tuple[Step, ...] = (
-        deploy(db=OLD | DATA),
-        replace(deploy(db=OLD), at=22.0),
+        deploy(db=OLD | REPLICATED),
+        replace(unmount, line=f"{unmount.line} --leave-data", at=22.0),
         Fault(at=30.0, kind="kill", node="n1", seconds=outage),
         replace(deploy(rollout, db=OLD | VOLUME | settings), at=REMOUNTED_AT),
         Wait(at=85.0),
@@ -31,9 +33,8 @@ def assert_only_original_is_used(run: scenario.CombinedRun) -> None:
 
 
 @pytest.mark.parametrize("rollout", [{}, ROLLING], ids=["at-once", "rolling"])
-@pytest.mark.parametrize("failover", ["available", "strict"])
-def test_replica_returns_to_its_data(failover: str, rollout: dict) -> None:
-    with scenario.started(remount({"failover": failover}, rollout, outage=5.0)) as run:
+def test_replica_returns_to_its_data(rollout: dict) -> None:
+    with scenario.started(remount({}, rollout, outage=5.0)) as run:
         assert_only_original_is_used(run)
 
 
@@ -43,9 +44,8 @@ def test_replica_without_failover_waits_for_its_data(rollout: dict) -> None:
         assert_only_original_is_used(run)
 
 
-@pytest.mark.parametrize(("settings", "outage"), [({}, 30.0), (DATA, 5.0)])
-def test_standby_gets_the_data_when_the_original_returns(settings: dict, outage: float) -> None:
-    with scenario.started(remount(settings, ROLLING, outage, devices=2)) as run:
+def test_standby_gets_the_data_when_the_original_returns() -> None:
+    with scenario.started(remount(REPLICATED, ROLLING, outage=5.0, devices=2)) as run:
         simulation = run.simulation
         rows = simulation.nodes["n2"].storage.volumes["shop", "data"].files.rows
         assert set(rows) == set(range(len(simulation.oracle.writes)))
@@ -54,6 +54,6 @@ def test_standby_gets_the_data_when_the_original_returns(settings: dict, outage:
 
 @pytest.mark.parametrize("when", ["after", "soon-after"])
 def test_deploy_is_refused_until_the_other_volume_has_moved(when: str) -> None:
-    with scenario.started(script.load_stored(f"remount-{when}-a-failover-with-other-data")) as run:
+    with scenario.started(script.load_stored(f"remount-{when}-a-move-with-other-data")) as run:
         assert not run.finish().problems
-        assert [each.exit_code for each in run.operator.processes] == [0, 0, 1, 0, 0]
+        assert [each.exit_code for each in run.operator.processes] == [0, 0, 0, 1, 0, 0]

@@ -5,7 +5,9 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 
-from edge.model import Health, Rejoin, Run, Volume, Workload
+from msgspec import structs
+
+from edge.model import Failover, Health, Rejoin, Run, Volume, Workload
 from edge.model.replication import Replicate
 from edge.sim import fleet
 from edge.sim.network import GOOD_LAN, LinkQuality
@@ -208,8 +210,13 @@ def data_scenario(seed: int) -> Scenario:
     drawn = list(faults.random_faults(config, rng))
     if manifest.workloads[0].replicate:
         drawn += data_faults.random_history_faults(config, manifest, rng)
-    elif rng.getrandbits(1):
-        drawn += data_faults.site_power_cut(config, rng)
+    else:
+        if rng.getrandbits(1):
+            drawn += data_faults.site_power_cut(config, rng)
+        # Release 0.6.0 signed unreplicated volumes in any mode.
+        mode: Failover = _rng(seed, "mode").choice(["none", "available", "strict"])
+        workloads = tuple(structs.replace(each, failover=mode) for each in manifest.workloads)
+        manifest = replace(manifest, workloads=workloads)
     others = rng.choice([{}, {}, {"web": (fake_workload("web", "available", 1),)}])
     return Scenario(
         seed=seed,

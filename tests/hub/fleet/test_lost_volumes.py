@@ -2,6 +2,7 @@
 
 import pytest
 
+from edge import control_labels
 from edge.ctl.deploy.revisions import overrides
 from edge.model import VolumeStatus
 from edge.model.backup_status import BackupRecord
@@ -72,6 +73,13 @@ def test_an_upgraded_hub_ignores_earlier_revocations(fleet):
     revoke(fleet, "n1")
     fleet.state.losses = lost_volumes.load_log({}, fleet.state.ledger)
     fleet.settle()
+    assert alerts(fleet) == []
+
+
+def test_a_cache_is_no_loss():
+    fleet = Fleet()
+    fleet.deploy(control_labels.with_cache_marks(database(), ["data"]))
+    revoke(fleet, "n1")
     assert alerts(fleet) == []
 
 
