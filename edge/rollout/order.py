@@ -9,17 +9,9 @@ containers publish the same host port. For blue-green, `edgectl` checks that bef
 from edge.model import Workload
 from edge.rollout import strategies
 from edge.rollout.shapes import Limit, Order, Rollout
-from edge.runs import dependencies
 
 IMAGE_VOLUMES_FEATURE = "stops-for-image-volumes"
 """Reported by devices that apply `stops_for_image_volumes`; older ones start first."""
-DEPENDENCY_GRACE_SECONDS = 30.0
-"""How long a service may fail while a dependency that has only started gets ready."""
-
-
-def starts_early(workload: Workload) -> bool:
-    """Return whether a workload does not wait for a dependency to become ready."""
-    return any(each.outcome == "started" for each in dependencies.direct_dependencies(workload))
 
 
 def stops_for_image_volumes(rollout: Rollout, workload_order: str = "") -> bool:

@@ -24,6 +24,8 @@ STEP_CONDITIONS = frozenset({"done", "failed"})
 """The conditions that make a job a step of the job that it needs."""
 PLACEMENT_FIELDS = ("replicas", "every", "failover", "rejoin", "require", "prefer", "sites")
 """The workload fields that determine its placement."""
+DEPENDENCY_GRACE_SECONDS = 30.0
+"""How long a service may fail while a dependency that has only started gets ready."""
 STOP_SIGNAL_DELAY = 2.0
 """Seconds in which a device drains a container's connections, and sends it its stop signal."""
 
@@ -49,6 +51,11 @@ def direct_dependencies(workload: Workload) -> tuple[Dependency, ...]:
 def has_needs(workloads: Iterable[Workload]) -> bool:
     """Return whether any of these workloads needs another."""
     return any(each.needs or each.site_needs for each in workloads)
+
+
+def starts_early(workload: Workload) -> bool:
+    """Return whether a workload does not wait for a dependency to become ready."""
+    return any(each.outcome == "started" for each in direct_dependencies(workload))
 
 
 def needed_at_site(workloads: Iterable[Workload]) -> set[str]:

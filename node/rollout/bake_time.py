@@ -35,9 +35,9 @@ from edge.documents import Deployment
 from edge.model import Failure, ReplicaPlace
 from edge.names import Counter, Short, SlotName, deployment_of
 from edge.rollout.health_timer import HealthTimer
-from edge.rollout.order import DEPENDENCY_GRACE_SECONDS, starts_early
 from edge.rollout.shapes import FIRST_DEVICE_ROLLOUT
 from edge.runs import dependencies
+from edge.runs.dependencies import DEPENDENCY_GRACE_SECONDS, starts_early
 from node.rollout import failures
 from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.failures import EMPTY_LOG, FailureLog, failure_key

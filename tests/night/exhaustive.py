@@ -135,7 +135,7 @@ DEPLOYMENT_PARTS = {
         "canary and blue-green rollouts under faults",
         integration(
             "staged_deploy rollouts bake_time blue_green blue_green_site ctl_rollout deploy_output"
-            " busy_updates"
+            " busy_updates default_rollout"
         ),
         (*ROLLOUTS, "edge/ctl/rollout"),
     ),

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from edge.ctl.deploy.planning import next_revision
 from edge.ctl.output import toml
 from edge.sim.operator import DEPLOY_TIME
 from edge.sim.scenario.scenario import Scenario
@@ -49,6 +50,11 @@ def deploy(world: Simulation, workloads: dict, **settings: object) -> int:
     text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
     Path("shop.toml").write_text(text)
     return run(world, "deploy shop.toml --yes --timeout 60s")
+
+
+def sign_without_default_rollout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make `edgectl` sign as release 0.6.0 does, so that all devices get a revision at once."""
+    monkeypatch.setattr(next_revision, "_skips_default_rollout", lambda *_: True)
 
 
 def last_output(world) -> str:

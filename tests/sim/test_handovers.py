@@ -296,8 +296,9 @@ def test_handover_is_retried_if_the_target_restarts_during_the_last_sync(world, 
 
 
 @pytest.mark.parametrize("world", [{"a": 2}], indirect=True, ids=[""])
-def test_copy_from_before_a_volume_was_created_is_listed(world) -> None:
+def test_copy_from_before_a_volume_was_created_is_listed(world, monkeypatch) -> None:
     """Such a copy is empty, and can take over like any other."""
+    commands.sign_without_default_rollout(monkeypatch)
     assert run(world, "node label n1 role=front") == ExitCode.OK
     assert run(world, "node label n2 role=back") == ExitCode.OK
     assert deploy(world, {"db": SERVICE | {"require": {"role": "front"}}}) == ExitCode.OK

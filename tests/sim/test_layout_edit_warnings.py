@@ -136,7 +136,9 @@ def test_compose_file_gets_the_warning(world) -> None:
 
 
 @two_sites
-def test_edit_at_another_site_is_no_warning(world) -> None:
+def test_edit_at_another_site_is_no_warning(world, monkeypatch) -> None:
+    commands.sign_without_default_rollout(monkeypatch)  # the offline site is assigned the edit
+
     def at_sites(first: dict, second: dict) -> dict:
         return {"one": first | {"sites": ["a"]}, "two": second | {"sites": ["b"]}}
 

@@ -20,7 +20,7 @@ from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.rollout import all_at_once
 from edge.model import Workload
 from edge.rollout.health_timer import HealthTimer
-from edge.rollout.order import DEPENDENCY_GRACE_SECONDS, starts_early
+from edge.runs.dependencies import DEPENDENCY_GRACE_SECONDS, starts_early
 from edge.util.text_utils import join_truncated
 
 SETTLE_SECONDS = 2.0

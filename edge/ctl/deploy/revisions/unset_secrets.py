@@ -26,7 +26,7 @@ def unset_secret_problem(
     before = secret_rotation.services_with_secrets(running)
     after = secret_rotation.services_with_secrets(new)
     stopped = set()
-    needed = set()
+    needed: set[str] = set()
     for row in (e for e in rows if e.deployment == new.name and e.state == "running"):
         added = _needed_values(after, row) - _needed_values(before, row)
         if unset := added.intersection(missing):
