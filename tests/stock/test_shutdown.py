@@ -74,6 +74,8 @@ def test_nothing_is_routed_between_a_bond_and_a_vlan_even_before_the_daemon_runs
     finally:
         device.run("systemctl unset-environment EDGE_NODE_UPLINK; systemctl restart edge-node")
         device.run("ip link delete uplink; ip netns delete net1; ip netns delete net2")
+        device.wait(lambda: device.succeeds(HAS_STATUS), "the new daemon's first status")
+        device.wait_until_ready()
 
 
 def test_a_shutdown_stops_the_application_before_its_database(device: Device) -> None:
