@@ -351,7 +351,9 @@ STORAGE_PARTS = {
     "replication": Part(
         20,
         "replicated volumes, and drains under load",
-        integration("replication replication_recovery lossless_drains replication_systemd"),
+        integration(
+            "replication replication_recovery lossless_drains replication_systemd failover_defaults"
+        ),
         REPLICATION,
     ),
     "replication-boots": Part(
