@@ -8,14 +8,15 @@ from collections.abc import Iterable, Mapping
 from typing import Literal
 
 from edge.model.handovers import RunAttempts
-from edge.runs import dependencies
+from edge.names import Slot
+from edge.runs import attempts, dependencies
 from node.containers.replica import Replica
 from node.runs.record import JobRecord
 
 EarlierResult = Literal["", "done", "skipped"]
 
 
-def successful_revisions(
+def _successful_revisions(
     job: Replica, record: JobRecord, inherited: Iterable[RunAttempts]
 ) -> set[int]:
     """Return the revisions in which a run-once job is known to have succeeded, on any device."""
@@ -27,20 +28,26 @@ def successful_revisions(
 
 
 def earlier_result(
-    job: Replica, jobs: Mapping[str, Replica], successes: Mapping[str, set[int]]
+    job: Replica,
+    jobs: Mapping[str, Replica],
+    records: Mapping[Slot, JobRecord],
+    inherited: Mapping[Slot, Iterable[RunAttempts]],
 ) -> EarlierResult:
-    """Return a job's result in a workflow run that counts for its revision; "" if it must run.
+    """Return a job's result in a workflow run that counts for its revision.
 
-    ``jobs`` has the deployment's local jobs by name, and ``successes`` their
-    `successful_revisions` by replica ID.
+    The result is "" if there is no such run, or if this revision's own run has already started.
+    ``jobs`` has the deployment's local jobs by name.
     """
     members = {name: jobs[name] for name in _connected_jobs(job.workload.name, jobs)}
     members[job.workload.name] = job
-    done = {
-        name
-        for name, member in members.items()
-        if any(job.counts_from <= each <= job.version for each in successes[member.slot])
-    }
+    done = set()
+    for name, member in members.items():
+        record = records[member.slot]
+        if any(e.attempts and attempts.run_id(e.name) == job.version for e in record.runs):
+            return ""
+        successes = _successful_revisions(member, record, inherited[member.slot])
+        if any(job.counts_from <= each <= job.version for each in successes):
+            done.add(name)
     skipped: set[str] = set()
     while more := {e for e in members.keys() - done - skipped if _skips(jobs[e], done, skipped)}:
         skipped |= more

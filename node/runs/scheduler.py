@@ -430,7 +430,7 @@ class JobScheduler(Struct, kw_only=True):
                 version=replicas[0].version,
                 counts_from={name: e.counts_from for name, e in first.items() if e.counts_from},
                 finished_elsewhere=frozenset(
-                    name for name, e in first.items() if self._is_finished_elsewhere(e)
+                    name for name, e in first.items() if self._is_finished_elsewhere(e, first)
                 ),
             )
             for each in replicas:
@@ -440,7 +440,7 @@ class JobScheduler(Struct, kw_only=True):
                 is_large = bool(number) and self.inbox(each.slot).is_message_too_large(number)
                 assert each.workload.run is not None  # noqa: S101 - checked by the caller
                 initial_trouble = NOT_SUBSCRIBED_YET if each.workload.run.topic else ""
-                earlier = self._earlier_result(each, first, workflow)
+                earlier = self._earlier_result(each, first)
                 job = JobConfig(
                     name=f"{each.deployment}/{name}",
                     node=self.node,
@@ -468,22 +468,18 @@ class JobScheduler(Struct, kw_only=True):
                 )
                 yield each.slot, job
 
-    def _earlier_result(
-        self, job: Replica, jobs: Mapping[str, Replica], workflow: Workflow
-    ) -> EarlierResult:
-        """Return a job's result in an earlier revision, unless this revision's run has begun."""
-        if not job.counts_from or workflow.current_run_id(job.workload.name) == f"r{job.version}":
+    def _earlier_result(self, job: Replica, jobs: Mapping[str, Replica]) -> EarlierResult:
+        if not job.counts_from:
             return ""
-        successes: dict[str, set[int]] = {
-            e.slot: earlier_revisions.successful_revisions(
-                e, self.history(e.slot), self._inherit_attempts(e)
-            )
-            for e in (job, *jobs.values())
-        }
-        return earlier_revisions.earlier_result(job, jobs, successes)
+        known = (job, *jobs.values())
+        records = {each.slot: self.history(each.slot) for each in known}
+        inherited = {each.slot: self._inherit_attempts(each) for each in known}
+        return earlier_revisions.earlier_result(job, jobs, records, inherited)
 
-    def _is_finished_elsewhere(self, job: Replica) -> bool:
+    def _is_finished_elsewhere(self, job: Replica, jobs: Mapping[str, Replica]) -> bool:
         runs = self.history(job.slot).runs
+        if runs and attempts.run_id(runs[-1].name) and self._earlier_result(job, jobs):
+            return True
         finished = (job.ended, job.other_runs.failed)
         return bool(runs) and any(
             state_machine.is_covered_by(runs[-1], e, self.wall()) for e in finished

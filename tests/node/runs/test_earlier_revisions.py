@@ -110,6 +110,22 @@ def test_a_workflow_that_finished_elsewhere_waits_for_no_skipped_step(device):
     assert all(each.healthy for each in device.statuses)
 
 
+@pytest.mark.parametrize("ended", [1, 2])
+def test_a_workflow_whose_results_arrive_with_its_data_does_not_run(device, ended):
+    """The first job is due, but cannot start, until the data has moved here."""
+    device.look(*at(2, *WORKFLOW))
+    assert finish(device, [*at(2, *WORKFLOW[:2], ended=ended), *at(2, WORKFLOW[2])]) == []
+    assert finish(device, at(3, *WORKFLOW)) == []
+
+
+def test_a_manual_run_repeats_the_steps_too(device):
+    finish(device, WORKFLOW)
+    finish(device, at(2, *WORKFLOW))
+    device.runs.trigger_job_run(WORKFLOW[0].slot)
+    runs = finish(device, at(2, *WORKFLOW))
+    assert [each.partition("@")[0] for each in runs] == ["load", "report"]
+
+
 @pytest.mark.parametrize(("revision", "first"), [(5, 3), (6, 0)])
 def test_a_label_that_a_release_has_copied_has_no_effect(revision, first):
     workload = control_labels.with_counted_runs(builders.workload("load", run=Run()), {"": 3}, 5)
