@@ -337,9 +337,9 @@ CONTAINERS_PARTS = {
 
 STORAGE_PARTS = {
     "volumes": Part(
-        10,
+        13,
         "volumes and their data",
-        integration("data data_waits rename_in_outage image_volumes volume_seeds"),
+        integration("data data_waits rename_in_outage image_volumes volume_seeds refusal_advice"),
         ("edge/ctl/volumes", "node/remote/volumes", "node/containers"),
     ),
     "volume-versions": Part(
