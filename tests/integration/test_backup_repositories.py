@@ -15,6 +15,7 @@ from node.backup.restore_choice import StartEmpty, WaitForBackup
 from tests.support import backup_hub, restic
 from tests.support.backup_device import PASSWORD, BackupDevice
 from tests.support.disks_and_cgroups import tmpfs
+from tests.support.file_metadata import ACL
 from tests.support.labs import wait
 from tests.support.restic import BackupServer, RestServer
 
@@ -78,6 +79,9 @@ async def test_a_replacement_restores_files_with_their_owners_and_holes(device, 
         file.truncate(20 * MIB)
     (device.volume / "link").hardlink_to(device.volume / "sparse")
     os.mkfifo(device.volume / "pipe")
+    attributes = {"user.tutti.link": b"12", "system.posix_acl_access": ACL}
+    for name, value in attributes.items():
+        os.setxattr(device.volume / "sparse", name, value)
     os.chown(device.volume, 999, 998)
     device.volume.chmod(0o2750)
     assert await device.find() == StartEmpty()
@@ -93,6 +97,7 @@ async def test_a_replacement_restores_files_with_their_owners_and_holes(device, 
     assert (top.st_uid, top.st_gid, top.st_mode & 0o7777) == (999, 998, 0o2750)
     assert {e.name for e in replacement.volume.iterdir()} == {"file", "link", "pipe", "sparse"}
     assert (replacement.volume / "sparse").stat().st_blocks < 100
+    assert {e: os.getxattr(replacement.volume / "sparse", e) for e in attributes} == attributes
     replacement.restart()
     assert replacement.status.last == device.status.last
     assert [each.counter for each in replacement.manager.list_backups()] == [1, 2]

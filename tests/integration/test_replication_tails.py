@@ -114,7 +114,10 @@ def test_tail_notifies_with_the_command_that_exports_it(lab: Lab) -> None:
     assert diverged(lab, "n2") == versions(1)
 
     def find_alerts() -> list[dict]:
-        return [each for each in lab.rows("alerts", "--all") if each["kind"] == "data-left-behind"]
+        alerts = (
+            each for each in lab.rows("alerts", "--all") if each["kind"] == "data-left-behind"
+        )
+        return [each for each in alerts if "diverged" in str(each["subjects"])]
 
     (alert,) = wait(find_alerts, "the alert", within=TIMEOUT, every=2)
     assert alert["is_advisory"]

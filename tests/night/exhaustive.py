@@ -345,7 +345,7 @@ STORAGE_PARTS = {
     "volume-versions": Part(
         20,
         "restore points, promotions and restores",
-        integration("volume_versions"),
+        integration("volume_versions volume_metadata"),
         (*REPLICATION, "edge/ctl/volumes"),
     ),
     "replication": Part(
@@ -357,7 +357,10 @@ STORAGE_PARTS = {
         REPLICATION,
     ),
     "replication-boots": Part(
-        10, "restored, outdated and damaged volumes", integration("replication_boots"), REPLICATION
+        15,
+        "restored, outdated and damaged volumes, and the order of switching on",
+        integration("replication_boots outlived_standby"),
+        REPLICATION,
     ),
     "replication-mixed": Part(
         20, "replication with devices of 0.3.0", integration("replication_upgrade"), REPLICATION
