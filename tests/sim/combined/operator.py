@@ -5,7 +5,10 @@ from collections.abc import Callable, Iterable, Iterator
 from copy import deepcopy
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from edge.control_labels import drain_leaves_data
+from edge.ctl.deploy.previews.separations.refusal import LEAVE_DATA_ADVICE
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.names import deployment_of
@@ -41,7 +44,11 @@ class Operator:
         return any(each.exit_code is None for each in self.processes)
 
     def execute(self, command: Command) -> None:
-        """Start a command, without waiting for its end."""
+        """Start a command, without waiting for its end.
+
+        The scenarios test the devices through every edit, so an edit that leaves data is repeated
+        with ``--leave-data``.
+        """
         facts = self._facts
         earlier_manifests = dict(self.manifests)
         self._write_files(command)
@@ -63,6 +70,9 @@ class Operator:
             is_postponed = any(each in process.error for each in POSTPONING_ADVICE)
             if is_postponed or site_exceptions.is_refused_for_a_site(process):
                 self.manifests.update(earlier_manifests)  # the operator takes the advice
+            elif LEAVE_DATA_ADVICE in process.error:
+                self.processes.remove(process)
+                self.execute(replace(command, line=f"{command.line} --leave-data"))
 
     def continue_rollouts(self) -> None:
         """Resume the rollouts that this operator has paused, and promote those that need it."""
