@@ -338,9 +338,10 @@ def test_start_during_a_slow_stop_follows_the_needs(world, monkeypatch) -> None:
     monkeypatch.setattr(type(world.nodes["n1"].containers), "_stop_duration", lambda *_, **__: 8.0)
     since = world.kernel.now
     assert run(world, "stop shop --yes --timeout 1s") == ExitCode.TIMED_OUT
+    run_until(world, lambda: runs(world, "db")[-1].was_stopped)  # after its dependants
     assert run(world, "start shop --yes --timeout 100s") == ExitCode.OK
     assert serving(world) == all_at(3)
-    assert_order(world, since)
+    assert_order(world, since, names=("db", "web", "till"))
 
 
 @pytest.mark.parametrize("world", [{"north": 2}], indirect=True, ids=[""])

@@ -178,3 +178,12 @@ def test_an_expired_lease_ends_the_wait(world, signals):
     cut_at = world.kernel.now
     run_until(world, lambda: not db.is_running)
     assert db.ended_at <= cut_at + db.workload.lease
+
+
+def test_a_start_during_the_wait_keeps_the_database_running(world, signals):
+    deploy_chain(world, "strict")
+    run(world, "stop shop --yes --timeout 2s")
+    assert run(world, "start shop --yes") == 0
+    (db,) = runs(world.run_for(60), "db")
+    assert db.is_running
+    assert runs(world, "till")[-1].is_running
