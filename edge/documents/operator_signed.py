@@ -124,6 +124,11 @@ class Deployment(Document, frozen=True, tag="deployment"):
         return FIRST_DEVICE_ROLLOUT if self.has_default_rollout else self.rollout
 
     @property
+    def unchecked_services(self) -> frozenset[str]:
+        """Return the services without a health check, for which a default rollout has to wait."""
+        return frozenset(e.name for e in self.workloads if e.health is None and e.run is None)
+
+    @property
     def lets_sites_wait(self) -> bool:
         """Return whether a site can delay its update, by its own window or a ``busy`` probe.
 

@@ -158,8 +158,12 @@ def releasing_keys(revision: Deployment) -> set[str]:
     return {key for e in revision.released.values() for key in open_embedded(e, ReleasedImage)[1]}
 
 
-def release_fallback(newest: Deployment, *, is_done: bool) -> int:
-    """Return the rollback target of the next release, given whether ``newest`` passed its waves."""
-    if newest.rollout is None:
+def release_fallback(newest: Deployment, *, is_done: bool, is_staged: bool = False) -> int:
+    """Return the rollback target of the next release, given whether ``newest`` passed its waves.
+
+    Without rollout settings there is one only if the release ``is_staged`` by the default rollout.
+    Release 0.6.0 rejects that.
+    """
+    if newest.rollout is None and not is_staged:
         return 0
     return newest.version if is_done or not newest.fallback else newest.fallback

@@ -121,10 +121,9 @@ def _check_numbers(release: Deployment, grant: Grant) -> Refused | None:
     if not 0 < release.version - grant.revision <= RELEASES_PER_GRANT_MAX:
         problem = f"a grant covers the {RELEASES_PER_GRANT_MAX} revisions after {grant.revision}"
         return Refused(reason="counter-jump", problem=f"{problem}; {RENEWAL_ADVICE}")
-    if release.rollout is None:
-        is_valid = not release.fallback
-    else:  # without a rollback target, every device would update at once
-        is_valid = release.fallback >= grant.revision or 0 < release.fallback == grant.fallback
+    is_valid = release.fallback >= grant.revision or 0 < release.fallback == grant.fallback
+    # Without a rollback target, every device updates at once, which only `[rollout]` forbids.
+    is_valid |= release.effective_rollout is None
     problem = f"its grant does not allow revision {release.fallback} as the rollback target"
     return None if is_valid else _out_of_scope(problem)
 

@@ -53,7 +53,8 @@ def _rollout_problem(state: HubState, newest: Deployment, release: Deployment) -
         return f"an operator aborted {subject}, and must deploy or undo it first"
     # Devices outside the open waves run the rollback target, so that must have passed its waves.
     is_done = phase == "done" or bool(phase and record and record.memory.awaits_only_sites)
-    if release.fallback != (target := grants.release_fallback(newest, is_done=is_done)):
+    target = grants.release_fallback(newest, is_done=is_done, is_staged=release.has_default_rollout)
+    if release.fallback != target:
         return f"the rollback target must now be revision {target}; release it again"
     return ""
 

@@ -55,18 +55,17 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
 
 
 def has_reached_all(inputs: RolloutInput) -> bool:
-    """Return whether a default rollout runs everywhere, so that no device awaits a bake time."""
+    """Return whether a default rollout has passed on its first devices, and is up on the others."""
     scope = inputs.scope
     awaited = list(_awaited(inputs, inputs.memory.wave))
-    return (
-        scope.is_default
-        and bool(awaited)
-        and all(
-            unit.running == scope.version
-            and not (unit.bad or unit.has_restarted)
-            and (unit.healthy or unit.is_outside_hours)
-            for unit in awaited
-        )
+    if not (scope.is_default and awaited):
+        return False
+    passed = {workload_of(unit.slot) for unit in scope.units if unit.proved}
+    return all(
+        unit.running == scope.version
+        and not (unit.bad or unit.has_restarted)
+        and (unit.is_outside_hours or (unit.healthy and workload_of(unit.slot) in passed))
+        for unit in awaited
     )
 
 

@@ -13,8 +13,8 @@ Rules (docs/adr/0011-rollouts.md):
 - If no replica passes its health checks within the deadline, the rollout pauses. A later resume or
   promote continues it. The deadline does not run while the hub has no broker.
 - A default rollout pauses instead of rolling back once a new program has started on data, and
-  continues if the failed replica recovers. Its phase is ``done`` as soon as all replicas are up,
-  although a failure in the rest of their bake time still counts.
+  continues if the failed replica recovers. Its phase is ``done`` as soon as the later devices'
+  replicas are up, although a failure in the rest of their bake time still counts.
 - A newer revision starts its own rollout, which ends this one.
 
 This is a pure function of the signed documents, the reports and the stored progress. Repeating a

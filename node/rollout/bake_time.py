@@ -411,7 +411,7 @@ def default_criteria(deployment: Deployment, name: str, *, can_roll_back: bool) 
     """Return what the workload ``name`` must do to pass a default rollout."""
     workloads = deployment.workloads_by_name
     workload = workloads[name]
-    is_unchecked = workload.health is None and workload.run is None
+    is_unchecked = name in deployment.unchecked_services
     is_triggered = workload.run is not None and not dependencies.is_run_once_job(name, workloads)
     return BakeCriteria(
         version=deployment.version,

@@ -35,21 +35,26 @@ def running(world, workload: str) -> list[int]:
     return sorted(each.version for each in alive if each.workload.name == workload)
 
 
-def deploy_with_key(world, web, **settings) -> None:
+def add_deploy_key(world) -> None:
     now = world.hub.now
     keys = deploy_keys.key_list(expires_at=now + deploy_keys.LIFETIME)
     keys = replace(keys, fleet=sim_fleet.FLEET_NAME, issued_at=now, keys=keys.keys[:1])
     assert not world.hub.submit(documents.sign(keys, sim_fleet.signing_key("root")))
+
+
+def deploy_with_key(world, web, **settings) -> None:
+    add_deploy_key(world)
     workloads = {"web": web | {"deploy_keys": ["ci"]}}
     assert deploy(world, workloads, rollout=PARALLEL | settings) == ExitCode.OK
 
 
-def release(world) -> int:
+def release(world, **fields) -> int:
     """Sign the next revision with a deploy key, and return the result of its rollout."""
     before = newest(world)
     image = deploy_keys.image("app", "2", reference=before.workloads[0].image.reference)
     image = replace(image, platforms=sim_fleet.fake_image(NEW["image"]).platforms)
     parent = world.hub.state.ledger.heads[before.stream].digest
     revision = deploy_keys.release(before, images={"web": image}, parent=parent)
+    revision = replace(revision, **fields)
     assert not world.hub.submit(documents.sign(revision, deploy_keys.CI))
     return run(world, "rollout watch shop --timeout 60s")

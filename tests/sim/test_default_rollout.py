@@ -1,11 +1,13 @@
 """Without `[rollout]`, a bad revision stops at its first device, and no rollback harms data."""
 
+import pytest
 from msgspec.structs import replace
 
 from edge.ctl.deploy.fitting import default_rollout
+from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import ExitCode
 from edge.sim import fleet
-from tests.sim import commands
+from tests.sim import canaries, commands
 from tests.sim.canaries import EVERYWHERE, NEW, replicas, running
 from tests.sim.commands import CRASH, DATA, SERVICE, deploy, last_output, run, write
 from tests.sim.sites import newest
@@ -49,13 +51,38 @@ def test_without_a_health_check_only_the_first_device_waits(world) -> None:
     assert first + 10 <= second <= third <= world.kernel.now < first + 18
 
 
-def test_only_replica_is_not_waited_for_and_is_the_next_rollback_target(world) -> None:
+def test_only_replica_that_keeps_exiting_after_some_seconds_fails_the_deploy(world) -> None:
+    def crash() -> None:
+        for device in world.nodes.values():
+            for container, each in tuple(device.containers.running.items()):
+                if each.version == 2 and world.kernel.now > each.began_at + 3:
+                    device.containers.crash_container(container)
+        world.kernel.after(1, crash)
+
     web = {"image": SERVICE["image"]}
     assert deploy(world, {"web": web}) == ExitCode.OK
-    assert deploy(world, {"web": web | NEW}) == ExitCode.OK
-    assert world.kernel.now < start_times(world, 2)[0] + 3
-    deploy(world, {"web": web | CRASH})
-    assert running(world.run_for(30), "web") == [2]
+    crash()
+    assert deploy(world, {"web": web | NEW}) == ExitCode.ROLLOUT_FAILED
+    assert running(world, "web") == [1]
+
+
+def test_replica_that_is_never_ready_fails_the_deploy(world) -> None:
+    assert deploy(world, {"web": EVERYWHERE}) == ExitCode.OK
+    unhealthy = EVERYWHERE | {"env": {"SIM_FAULT": "unhealthy"}}
+    assert deploy(world, {"web": unhealthy}) in {ExitCode.ROLLOUT_FAILED, ExitCode.TIMED_OUT}
+    assert running(world.run_for(120), "web") == [1, 1, 1]
+
+
+@pytest.mark.parametrize(("web", "expected"), [(EVERYWHERE, [1, 1, 1]), (STORES, [1, 1, 2])])
+def test_bad_release_of_a_deploy_key_stops_at_its_first_device(world, web, expected) -> None:
+    canaries.add_deploy_key(world)
+    assert deploy(world, {"web": web | {"deploy_keys": ["ci"]}}) == ExitCode.OK
+    for device in world.nodes.values():
+        device.containers.find_fault = lambda each: "crash" if each.version == 2 else ""
+    with open_fleet(None) as operator:
+        assert operator.hub.get_rollout_status("shop")[0].can_stage_releases
+    assert canaries.release(world, fallback=1) == ExitCode.ROLLOUT_FAILED
+    assert (len(devices_that_started(world, 2)), revisions()) == (1, expected)
 
 
 def test_program_that_started_on_data_is_not_rolled_back_until_an_undo(world) -> None:

@@ -23,12 +23,14 @@ def build_release(
     """Return the next revision, ready for the deploy key's signature."""
     newest = current.newest
     _check_rollout_can_be_replaced(fleet, current)
+    status = current.rollout or fleet.hub.get_rollout_with_encrypted_logs(newest.name)
+    is_staged = status is not None and status.can_stage_releases
     following = replace(
         newest,
         version=fleet.store.next_document_version(newest.stream),
         issued_at=fleet.now(),
         parent=fleet.ledger.heads[newest.stream].digest,
-        fallback=grants.release_fallback(newest, is_done=current.has_passed),
+        fallback=grants.release_fallback(newest, is_done=current.has_passed, is_staged=is_staged),
     )
     changes = with_failed_images_reverted(current, images, key.name)
     return grants.with_released_images(following, changes, fleet.operator_key.signer)
@@ -61,7 +63,7 @@ def with_failed_images_reverted(
 def _check_rollout_can_be_replaced(fleet: Fleet, current: CurrentRevision) -> None:
     """Raise if most replicas run an unfinished revision, which a release would roll back."""
     newest = current.newest
-    if current.has_passed or current.is_rolled_back:
+    if current.has_passed or current.is_rolled_back or newest.has_default_rollout:
         return
     replicas = fleet.snapshot.replicas(newest.name)
     control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)

@@ -131,7 +131,7 @@ class Update(RevisionStep, kw_only=True):
             summary = f"cannot finish {self.subject}: {problem}; see `edgectl doctor`"
             return Progress("failed", f"{summary}; {self.advice}", exit_code=ExitCode.TIMED_OUT)
         interval = self._sick_wait.time_left(elapsed)
-        if view.phase in HALTED_PHASES or status.failures:
+        if view.phase in HALTED_PHASES or status.failures or self._is_first_device_baking(view):
             interval = ROLLBACK_POLL_INTERVAL if self.deployment.has_default_rollout else interval
         if self.tracker and self.tracker.is_timing:
             interval = SETTLE_POLL_INTERVAL
@@ -214,7 +214,11 @@ class Update(RevisionStep, kw_only=True):
         status = rows.status
         if (rollout := rows.rollout) and rollout.version == self.deployment.version:
             is_undecided = rollout.phase == "rolling" and outcome.failed_replicas(rollout)
-            if is_undecided or rollout.phase in HALTED_PHASES:
+            if (
+                is_undecided
+                or self._is_first_device_baking(rollout)
+                or rollout.phase in HALTED_PHASES
+            ):
                 return rollout
         if site := self.changed_site:
             awaited = (e for e in status.replicas if e.state != "unknown" or e.site == site)
@@ -222,6 +226,14 @@ class Update(RevisionStep, kw_only=True):
         if self.tracker:
             return self.tracker.review(status, elapsed)
         return all_at_once.rollout_from_status(status, self.deployment.workloads)
+
+    def _is_first_device_baking(self, rollout: RolloutView) -> bool:
+        """Return whether a service without a health check has yet to stay up on any device."""
+        passed = {workload_of(each.slot) for each in rollout.units if each.proved}
+        untested = self.deployment.unchecked_services - passed
+        updated = (e for e in rollout.units if e.version == rollout.version and e.healthy)
+        is_baking = any(workload_of(e.slot) in untested and not e.unverified for e in updated)
+        return is_baking and rollout.phase == "rolling"
 
     def _check_finished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
         if left := self._reconnect_time_left(view, elapsed):

@@ -103,15 +103,15 @@ class _RevisionWatch:
         return DeploymentRows(status or Status(name=name, version=0), rollout), etag
 
     def _fetch_default_rollout(self, etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
-        """Fetch the status, and the hub's rollout too if that may have been halted."""
+        """Fetch the status, and the hub's rollout too if that may be halted or baking."""
         name = self.deployment.name
         update, etag = self._hub.status(name, etag, wait)
         status = self._status = update or self._status
         if status is None:
             return None, etag
         is_held_back = any(0 < row.wanted < status.version for row in status.replicas)
-        may_be_halted = status.failures or is_held_back
-        rollout = self._hub.get_rollout_status(name)[0] if may_be_halted else None
+        is_needed = status.failures or is_held_back or self.deployment.unchecked_services
+        rollout = self._hub.get_rollout_status(name)[0] if is_needed else None
         return DeploymentRows(status, rollout), etag
 
     def show(self, _rows: DeploymentRows, progress: Progress) -> None:
