@@ -1,8 +1,8 @@
 """Keeps a stopped replica with unreplicated data from failing over, even if its device fails.
 
 A takeover would not help, because the replica is meant to be stopped. It would also make the
-replica start later without its data. Once the operator starts the site again, the replica fails
-over as usual if its device is still down.
+replica start later without its data. Once the operator starts the site again, a replica with a host
+folder fails over if its device is still down. One with a volume goes on waiting (`boot_wait`).
 """
 
 from collections.abc import Collection, Container

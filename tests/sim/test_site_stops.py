@@ -332,6 +332,7 @@ def test_run_everywhere_leaves_out_a_stopped_site(world) -> None:
 
 
 STATEFUL = app(1) | {"volumes": ["data:/data"]}
+FOLDER = ["/srv/shop:/data"]
 
 
 def stop_stateful_site(world: Simulation, **settings: object) -> str:
@@ -350,7 +351,7 @@ def device_in_use(world: Simulation) -> str:
 @larger_site
 @pytest.mark.parametrize("failover", ["available", "strict"])
 def test_stopped_replica_stays_with_its_data_while_its_device_is_off(world, failover) -> None:
-    owner = stop_stateful_site(world, failover=failover)
+    owner = stop_stateful_site(world, failover=failover, volumes=FOLDER)
     world.nodes[owner].cut_power()
     world.run_for(400).nodes[owner].boot()
     assert start(world.run_for(20), "b") == ExitCode.OK
@@ -361,8 +362,8 @@ def test_stopped_replica_stays_with_its_data_while_its_device_is_off(world, fail
 @long
 @larger_site
 @pytest.mark.parametrize("failover", ["available", "strict"])
-def test_start_fails_a_replica_with_data_over_if_its_device_is_still_off(world, failover) -> None:
-    owner = stop_stateful_site(world, failover=failover)
+def test_start_fails_a_host_folder_over_if_its_device_is_still_off(world, failover) -> None:
+    owner = stop_stateful_site(world, failover=failover, volumes=FOLDER)
     world.nodes[owner].cut_power()
     assert start(world.run_for(60), "b") == ExitCode.TIMED_OUT  # it names the offline device
     assert device_in_use(world.run_for(30)) != owner

@@ -13,7 +13,10 @@ PROGRAM = {
     "health": {"tcp": ":80", "every": "2s"},
     "volumes": ["data:/data"],
 }
-REPLICATED = PROGRAM | {"replicate": {"every": "10s", "failover_after": "0s"}}
+REPLICATED = PROGRAM | {
+    "failover": "available",
+    "replicate": {"every": "10s", "failover_after": "0s"},
+}
 PINNED = PROGRAM | {"failover": "none"}
 CANARY = {"rollout": {"strategy": "canary", "healthy_for": "3s"}}
 ELSEWHERE = {"require": {"role": "front"}}
