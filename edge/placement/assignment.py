@@ -504,8 +504,8 @@ def _place_at_data(
     name = location.node
     node = fleet.nodes[name]
     if location.is_excluded:
-        why = fleet.reason(ask, name) or f"is at site {node.site}"
-        fleet.blocked[slot] = _unfit_for_data(slot, name, why)
+        exclusion = fleet.reason(ask, name) or f"is at site {node.site}"
+        fleet.blocked[slot] = _unfit_for_data(slot, name, exclusion)
         return
     if not node.is_serving([slot]) and ask.workload.failover != "none":
         # The standby still applies `failover_after` and `max_lag` before it starts.
