@@ -48,6 +48,8 @@ class Shop:
         }
         if self.devices == 1:
             del database["replicate"]
+        else:
+            database["failover"] = "available"
         if self.has_backup:
             database["backup"] = {
                 "repository": "rest:https://backup.example/@{site}/shop",
