@@ -37,6 +37,8 @@ class LocalState(Struct, frozen=True, kw_only=True):
     """Maps each deployment that could not be deployed again as it is to the reason."""
     pending_defaults: Mapping[str, Sequence[str]] = {}
     """Maps each deployment to what this release's defaults will do at its next change."""
+    unstaged: Sequence[str] = ()
+    """The deployments without rollout settings whose newest revision went everywhere at once."""
     placement: Sequence[Finding] = ()
     """Advice from trial runs of the scheduler: missing labels, and replicas that have piled up."""
 
@@ -165,6 +167,8 @@ def _next_deploys(local: LocalState) -> Iterator[Finding]:
 
 
 def _pending_defaults(local: LocalState, *, is_brief: bool) -> Iterator[Finding]:
+    if unstaged := join_truncated(sorted(local.unstaged)):  # new ones too, so it is no warning
+        yield passed_finding("defaults", f"the next update of {unstaged} goes to one device first")
     names = sorted(name for name, changes in local.pending_defaults.items() if changes)
     listed = names[:MAX_LISTED] if is_brief else names
     for name in listed:

@@ -1,9 +1,10 @@
 """Without `[rollout]`, a bad revision stops at its first device, and no rollback harms data."""
 
+from pathlib import Path
+
 import pytest
 from msgspec.structs import replace
 
-from edge.ctl.deploy.fitting import default_rollout
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import ExitCode
 from edge.sim import fleet
@@ -192,13 +193,13 @@ def test_secret_that_was_never_set_stops_no_replica(world) -> None:
 
 def test_revision_of_an_older_release_is_kept_and_doctor_names_the_default(world) -> None:
     assert deploy(world, {"web": EVERYWHERE}) == ExitCode.OK
-    assert not list(default_rollout.describe(newest(world)))
     parent = world.hub.state.ledger.heads["deployment/shop"].digest
     older = replace(newest(world), version=2, parent=parent)
     assert not world.hub.submit(fleet.sign_as_operator(older))
     assert deploy(world.run_for(5), {"web": EVERYWHERE}) == ExitCode.OK
     assert newest(world).version == 2
-    assert list(default_rollout.describe(newest(world)))
+    run(world, "doctor -o json")
+    assert '"defaults"' in last_output(world)
 
 
 def test_more_replicas_start_at_once(world) -> None:
@@ -207,3 +208,13 @@ def test_more_replicas_start_at_once(world) -> None:
     assert deploy(world, {"web": web | {"replicas": 3}}) == ExitCode.OK
     first, second = start_times(world, 2)
     assert second < first + 5
+
+
+def test_compose_file_has_the_default_rollout_too(world) -> None:
+    service = "name: shop\nservices:\n  web:\n    image: registry.example/app:1\n"
+    service += "    restart: always\n    deploy: {mode: global}\n"
+    Path("compose.yaml").write_text(service)
+    assert run(world, "deploy compose.yaml --yes") == ExitCode.OK
+    Path("compose.yaml").write_text(service + "    environment: {SIM_FAULT: crash}\n")
+    assert run(world, "deploy compose.yaml --yes") == ExitCode.ROLLOUT_FAILED
+    assert running(world, "web") == [1, 1, 1]

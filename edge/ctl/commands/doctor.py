@@ -100,6 +100,7 @@ def _collect_local_state(fleet: Fleet, rows: FleetRows) -> LocalState:
             )
             for name, deployment in fleet.snapshot.deployments().items()
         },
+        unstaged=[e.name for e in fleet.snapshot.deployments().values() if not e.effective_rollout],
         placement=tuple(_diagnose_placement(fleet, rows)),
     )
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import Struct
 
-from edge.ctl.deploy.fitting import default_rollout, failover_modes, internal_ports, plaintext
+from edge.ctl.deploy.fitting import failover_modes, internal_ports, plaintext
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.documents import Deployment
 
@@ -30,7 +30,6 @@ CHANGED_DEFAULTS: tuple[ChangedDefault, ...] = (
     ChangedDefault(
         restore=failover_modes.restore_old_modes, describe=failover_modes.describe_pending_modes
     ),
-    ChangedDefault(restore=default_rollout.restore, describe=default_rollout.describe),
 )
 
 
