@@ -36,6 +36,24 @@ def test_a_failover_raises_an_event_and_an_alert(mounts, name):
     assert (event.subject, event.parts) == (DB, {"node": "n2", "peer": "n1"})
 
 
+@pytest.mark.parametrize(
+    ("left_term", "used_term", "is_advised"), [(0, 1, False), (2, 1, False), (1, 2, True)]
+)
+def test_only_the_older_volume_is_advised_for_reattaching(left_term, used_term, is_advised):
+    """A brief takeover leaves a newer volume, which is empty or nearly so."""
+    fleet = Fleet()
+    fleet.deploy(database(failover="available"))
+    fleet.take_over(DB, "n2")
+    for node, created, since in (("n1", left_term, left_term), ("n2", used_term, 3)):
+        stored = fleet.stored[node]["notes", "data"]
+        fleet.stored[node]["notes", "data"] = replace(
+            stored, created_term=created, since_term=since
+        )
+    fleet.settle()
+    (alert,) = alerts(fleet)
+    assert ("reattach" in alert.advice) == is_advised
+
+
 def test_removing_the_volume_ends_the_alert():
     fleet = Fleet()
     fleet.deploy(database(failover="available"))
