@@ -28,7 +28,7 @@ SITE_WAVES = {"healthy_for": "3s", "waves_by": "site", "waves": ["site=a", "100%
 def submit(world, workloads: dict, **settings: object) -> None:
     """Deploy without waiting for the result."""
     write(workloads, **settings)
-    run(world, "deploy shop.toml --yes --timeout 1s")
+    run(world, "deploy shop.toml --yes --leave-data --timeout 1s")
 
 
 def warned_sites(world) -> set[str]:
@@ -109,12 +109,12 @@ def test_deploy_and_apply_warn_and_keep_their_exit_code(world) -> None:
     assert run(world, "plan shop.toml -o json") == ExitCode.OK
     printed, _ = json.JSONDecoder().raw_decode(last_output(world))
     assert any("site b" in each for each in printed["warnings"])
-    assert run(world, "deploy shop.toml --yes --timeout 60s") == first_exit
+    assert run(world, "deploy shop.toml --yes --leave-data --timeout 60s") == first_exit
     assert warned_sites(world) == {"b"}
     Path("fleet").mkdir()
     write({"db": DATA | AT_SITES | {"volumes": ["data:/data", "cache:/cache"]}})
     Path("shop.toml").rename("fleet/shop.toml")
-    assert run(world, "apply fleet --yes --timeout 60s") == first_exit
+    assert run(world, "apply fleet --yes --leave-data --timeout 60s") == first_exit
     assert warned_sites(world) == {"b"}
 
 
