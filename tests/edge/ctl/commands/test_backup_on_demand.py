@@ -152,6 +152,7 @@ def test_a_problem_from_before_the_start_needs_no_second_test(site):
 def test_a_new_password_is_tested_once_the_device_has_it(site, tmp_path):
     site.answer = FakeCall(b"wrong password")
     (tmp_path / "value").write_text("invented")
+    assert site.run("node approve n3") == 0
     assert site.run("secret set shop/other --from-file value --yes") == 0
     assert not site.calls
     assert site.run("secret set shop/backup-password --from-file value --yes") == 0
@@ -169,6 +170,7 @@ def test_an_unchanged_revision_tests_a_new_login(site, monkeypatch, secret, is_t
         before=site.revision,
         running=site.revision,
         is_compose=True,
+        changed_secrets=(),
         plan=SimpleNamespace(is_new_version=False),
         secret_changes=SecretChanges(documents=[a.secret(f"shop/{secret}", DEVICES["n1"])]),
     )
