@@ -46,10 +46,10 @@ def run_later(world: Simulation, line: str, delay: float) -> None:
     world.kernel.after(delay, process.resume)
 
 
-def deploy(world: Simulation, workloads: dict, **settings: object) -> int:
+def deploy(world: Simulation, workloads: dict, *options: str, **settings: object) -> int:
     text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
     Path("shop.toml").write_text(text)
-    return run(world, "deploy shop.toml --yes --timeout 60s")
+    return run(world, " ".join(("deploy shop.toml --yes --timeout 60s", *options)))
 
 
 def sign_without_default_rollout(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -54,7 +54,7 @@ def test_moved_replica_creates_only_a_replicated_volume_that_is_new(
     plain = SERVICE | {"failover": failover}
     with_data = plain | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
     assert deploy(world, {"db": plain if is_new else with_data}, sites=["a"]) == ExitCode.OK
-    exit_code = deploy(world.run_for(15), {"db": with_data}, sites=["b"])
+    exit_code = deploy(world.run_for(15), {"db": with_data}, "--leave-data", sites=["b"])
     has_started = any(each.node in {"n3", "n4"} for each in world.container_runs)
     assert (exit_code == ExitCode.OK, has_started) == (is_new, is_new)
 
@@ -62,13 +62,16 @@ def test_moved_replica_creates_only_a_replicated_volume_that_is_new(
 @pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
 def test_rollback_creates_no_volume_that_a_replica_was_waiting_for(world) -> None:
     db = SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
+    db["failover"] = "available"
     assert deploy(world, {"db": db}, sites=["a"]) == ExitCode.OK
     world.run_for(30)
     for name in ("n1", "n2"):
         world.nodes[name].cut_power()
-    assert deploy(world.run_for(40), {"db": db}, sites=["b"]) != ExitCode.OK
+    assert deploy(world.run_for(40), {"db": db}, "--leave-data", sites=["b"]) != ExitCode.OK
     renamed = db | CRASH | {"volumes": ["other:/data"]}
-    assert deploy(world, {"db": renamed}, sites=["b"], rollout=ROLLOUT) != ExitCode.OK
+    assert (
+        deploy(world, {"db": renamed}, "--leave-data", sites=["b"], rollout=ROLLOUT) != ExitCode.OK
+    )
     assert ("shop", "data") not in world.run_for(40).nodes["n3"].storage.volumes
 
 
@@ -100,7 +103,7 @@ def test_deleted_deployment_does_not_return_empty_while_its_data_exists(world, i
     assert run(world, "node uncordon n4") == ExitCode.OK
     for name in ("n1", "n2", "n3") if is_offline else ():
         world.nodes[name].cut_power()
-    assert deploy(world.run_for(40), {"db": REPLICATED}, sites=["b"]) != ExitCode.OK
+    assert deploy(world.run_for(40), {"db": REPLICATED}, "--leave-data", sites=["b"]) != ExitCode.OK
     assert ("shop", "data") not in world.nodes["n4"].storage.volumes
 
 

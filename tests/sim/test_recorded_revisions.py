@@ -118,7 +118,8 @@ def test_rollout_ends_after_its_only_replica_has_failed_over(world, kind) -> Non
 @pytest.mark.parametrize("new", [CRASH, CRASH | {"volumes": []}], ids=["same", "stateless"])
 def test_move_takes_the_data_along_after_a_rollback(world, new) -> None:
     assert deploy(world, {"db": VOLUME}, {}) == ExitCode.OK
-    assert deploy(world, {"db": VOLUME | new}, {"rollout": ROLLOUT}) == ExitCode.ROLLOUT_FAILED
+    exit_code = deploy(world, {"db": VOLUME | new}, {"rollout": ROLLOUT}, "--leave-data")
+    assert exit_code == ExitCode.ROLLOUT_FAILED
     before = rows(world.run_for(10))
     target = min(world.nodes.keys() - {running(world).node})
     assert run(world, f"move shop/db --to {target} --timeout 60s") == ExitCode.OK

@@ -83,7 +83,12 @@ def test_wave_that_waits_for_an_unschedulable_dependency_is_a_problem(world) -> 
 def test_move_is_refused_until_an_update_has_unmounted_the_volume(world) -> None:
     assert deploy(world, {"db": SERVICE | {"volumes": ["data:/data"]}}, {}) == ExitCode.OK
     target = min(world.run_for(5).nodes.keys() - {device_of(world, "db").name})
-    deploy(world, {"db": SERVICE | {"image": "registry.example/app:2"}}, {}, "--timeout 0.5s")
+    deploy(
+        world,
+        {"db": SERVICE | {"image": "registry.example/app:2"}},
+        {},
+        "--leave-data --timeout 0.5s",
+    )
     command = f"move shop/db --to {target} --timeout 60s"
     assert run(world, command) == ExitCode.FAILURE
     assert run(world.run_for(20), command) == ExitCode.OK
