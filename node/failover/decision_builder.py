@@ -120,11 +120,12 @@ class FailoverDecisionBuilder(Struct, kw_only=True):
 
     def _exchange_dependants(self) -> None:
         """The result is not part of the decision, whose every change causes a report to the hub."""
-        from node.failover.running_dependants import exchange  # noqa: PLC0415 - memory
+        from node.failover import running_dependants  # noqa: PLC0415 - memory
 
         self._dependants = self._dependants or GossipPublisher(self.mesh)
         agent = self.agent
-        agent.dependants_elsewhere = exchange(agent.observed, self._dependants, self.view())
+        self._dependants.publish(running_dependants.own_entries(agent.observed))
+        agent.dependants_elsewhere = running_dependants.find_elsewhere(agent.observed, self.view())
 
     def _exchange_readiness(self, data: DataDecision) -> "SiteReadiness | None":
         """Return the state of the site's dependencies, or None if no revision has had any."""

@@ -10,31 +10,36 @@ from edge.runs import dependencies
 from netmesh.view import MeshView
 from node.desired.observed import ObservedState
 from node.failover.models import replica_hash
-from node.failover.update_permits import GossipPublisher
 
 RUNNING = b"running"
 STOPPING = b"stopping"
 
 
-def exchange(observed: ObservedState, gossip: GossipPublisher, view: MeshView) -> dict[str, bool]:
-    """Gossip the local dependants, and return those of the neighbours.
-
-    The result maps each ``deployment/workload`` to whether any of its replicas is stopping.
-    """
+def own_entries(observed: ObservedState) -> dict[str, bytes]:
+    """Return the gossip entries of the dependants that run on this device."""
+    dependants = _site_dependants(observed)
     stopping = {each.slot for each in observed.statuses if each.state == "stopping"}
-    own: dict[str, bytes] = {}
-    names: set[str] = set()
+    entries: dict[str, bytes] = {}
     for container in observed.containers:
-        revision = observed.revisions.get(container.id)
-        dependants = set(_dependants(revision)) if revision and container.is_alive else set()
-        names |= dependants
         name = f"{container.deployment}/{container.workload}"
-        if name in dependants and own.get(_gossip_key(name)) != STOPPING:
-            own[_gossip_key(name)] = STOPPING if container.slot in stopping else RUNNING
-    gossip.publish(own)
+        key = _gossip_key(name)
+        if container.is_alive and name in dependants and entries.get(key) != STOPPING:
+            entries[key] = STOPPING if container.slot in stopping else RUNNING
+    return entries
+
+
+def find_elsewhere(observed: ObservedState, view: MeshView) -> dict[str, bool]:
+    """Map each dependant that runs on a neighbour to whether any of its replicas is stopping."""
     peers = [device for device, each in view.peers.items() if each.is_reachable]
-    bodies = {name: {view.gossip_body(e, _gossip_key(name)) for e in peers} for name in names}
+    bodies = {
+        name: {view.gossip_body(device, _gossip_key(name)) for device in peers}
+        for name in _site_dependants(observed)
+    }
     return {name: STOPPING in each for name, each in bodies.items() if any(each)}
+
+
+def _site_dependants(observed: ObservedState) -> set[str]:
+    return {name for each in observed.revisions.values() for name in _dependants(each)}
 
 
 def _dependants(revision: Deployment) -> Iterator[str]:
