@@ -103,6 +103,13 @@ class Cell:
         disks = {each.slot: self.world.nodes[each.node].storage for each in self.containers()}
         return {slot: set(e.volumes[DEPLOYMENT, VOLUME].files.rows) for slot, e in disks.items()}
 
+    def acknowledged_rows(self) -> dict[str, set[int]]:
+        """Return all rows that each replica has ever acknowledged, on whichever device."""
+        rows: dict[str, set[int]] = {}
+        for row, write in enumerate(self.world.oracle.writes):
+            rows.setdefault(write.run.slot, set()).add(row)
+        return rows
+
     def replicas_without(self, rows: dict[str, set[int]]) -> set[str]:
         """Return the replicas that do not run with all of these earlier rows."""
         assert all(rows.values())

@@ -35,10 +35,11 @@ class Shape:
     every: str = ""
     together: bool = False
     """Whether a second workload shares the first one's device and volume."""
+    has_settings: bool = True
+    """Whether the file has a replica count and a health check, besides an image and a volume."""
 
-    @property
-    def workloads(self) -> tuple[str, ...]:
-        return ("db", "web") if self.together else ("db",)
+    def workloads(self, database: str) -> tuple[str, ...]:
+        return (database, "web") if self.together else (database,)
 
     @property
     def is_per_device(self) -> bool:
@@ -46,6 +47,7 @@ class Shape:
 
 
 SHAPES = {
+    "no-settings": Shape(containers=1, has_settings=False),
     "one": Shape(containers=1),
     "three": Shape(containers=3, replicas=3),
     "all": Shape(containers=4, every="*"),
@@ -61,6 +63,8 @@ class App:
     """What a row may vary. Everything else has the defaults of its file format."""
 
     build: int = 1
+    database: str = "db"
+    """The name of the first workload."""
     fault: str = ""
     has_rollout: bool = False
     has_backup: bool = False
@@ -89,14 +93,15 @@ def write_manifest(shape: Shape, app: App) -> Path:
         "image": app.image,
         "env": app.env,
         "volumes": [f"{VOLUME}:/data"],
-        "health": {"tcp": ":80", "every": "2s"},
     }
-    workload |= {"every": shape.every} if shape.every else {"replicas": shape.replicas}
+    if shape.has_settings or app.model:  # a bad model shows only in a health check
+        workload["health"] = {"tcp": ":80", "every": "2s"}
+        workload |= {"every": shape.every} if shape.every else {"replicas": shape.replicas}
     if app.has_secret:
         workload["secrets"] = {SECRET: "$TOKEN"}
     if app.model:
         workload["mounts"] = {"/model": {"image": f"{MODEL}:{app.model}"}}
-    workloads = {name: dict(workload) for name in shape.workloads}
+    workloads = {name: dict(workload) for name in shape.workloads(app.database)}
     if app.has_backup:
         workloads["db"]["backup"] = _backup_table(shape)
     if app.rejects is not None:
@@ -117,17 +122,18 @@ def write_compose_file(shape: Shape, app: App) -> Path:
         "image": app.image,
         "environment": app.env | ({"TOKEN": SECRET_FILE.read_text()} if app.has_secret else {}),
         "volumes": [f"{VOLUME}:/data"],
-        "healthcheck": {"test": ["CMD", "true"], "interval": "2s"},
     }
+    if shape.has_settings or app.model:  # a bad model shows only in a health check
+        service["healthcheck"] = {"test": ["CMD", "true"], "interval": "2s"}
     if app.model:
         mount = {"type": "image", "source": f"{MODEL}:{app.model}", "target": "/model"}
         service["volumes"].append(mount)
     extension = _top_level_keys(shape, app)
     if shape.every:
         extension["every"] = shape.every
-    else:
+    elif shape.has_settings:
         service["deploy"] = {"replicas": shape.replicas}
-    services = {name: dict(service) for name in shape.workloads}
+    services = {name: dict(service) for name in shape.workloads(app.database)}
     if app.has_backup:
         services["db"]["x-edge"] = {"backup": _backup_table(shape)}
     if app.rejects is not None:

@@ -8,6 +8,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim.device import restic
 from edge.sim.device.runtime import ContainerRun
 from node.backup.restore_choice import StartEmpty
+from tests.sim.shapes import data_rows
 from tests.sim.shapes.cell import Cell
 from tests.sim.shapes.columns import BACKUP_SECRET, SECRET, SECRET_FILE, SHAPES, App
 
@@ -264,6 +265,7 @@ def failover_keeps_every_write(cell: Cell) -> None:
 
 NUMBERED_SHAPES = [name for name, shape in SHAPES.items() if not shape.every]
 """Their replicas belong to no site."""
+ALL_CACHES = ("edge.control_labels.is_cache", lambda *_: True)
 
 ROWS = {
     "lost-data": Row(
@@ -278,6 +280,17 @@ ROWS = {
     "drain": Row(
         drain_keeps_the_data,
         mutation=("edge.placement.data_moves.drain_moves_data", lambda *_: False),
+    ),
+    "power-cut": Row(data_rows.power_cut_keeps_the_data, mutation=ALL_CACHES),
+    "split": Row(data_rows.split_keeps_the_data, mutation=ALL_CACHES),
+    "sick-disk": Row(data_rows.sick_disk_keeps_the_data, mutation=ALL_CACHES),
+    "rename": Row(
+        data_rows.rename_keeps_the_data,
+        mutation=("edge.placement.locality.VolumeIndex.locate_replica_data", lambda *_, **__: {}),
+    ),
+    "bad-revision": Row(
+        data_rows.bad_revision_stops_at_its_first_device,
+        mutation=("node.rollout.migrations.affected_workloads", lambda *_: ()),
     ),
     "hold": Row(
         hold_holds,
