@@ -322,6 +322,19 @@ def test_compose_data_that_is_not_sent_needs_its_volume(site, text):
     assert devices(site) == {DB: "n2"}
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "  app:\n    image: registry.example/PROJECT:1\n",
+        "    volumes: [data:/PROJECT]\nvolumes: {data: {}}\n",
+    ],
+)
+def test_projects_that_share_an_image_do_not_replace_each_other(site, text):
+    assert compose(site, text.replace("PROJECT", "wiki"), "wiki/shop") == 0
+    assert compose(site, text.replace("PROJECT", "photos"), "photos/shop") == 1
+    assert site.revision.version == 1
+
+
 def test_a_folder_does_not_lend_its_name_to_another_project(site):
     assert compose(site, "", "wiki/shop", "wiki") == 0
     assert (compose(site, "", "photos/shop", "photos"), site.revision.version) == (1, 1)
