@@ -356,6 +356,12 @@ STORAGE_PARTS = {
         ),
         REPLICATION,
     ),
+    "no-settings": Part(
+        10,
+        "PostgreSQL without settings, through failures, a drain, a rename and a bad revision",
+        integration("no_settings"),
+        ("node/failover", "edge/placement", "edge/ctl/deploy"),
+    ),
     "replication-boots": Part(
         15,
         "restored, outdated and damaged volumes, and the order of switching on",
@@ -680,9 +686,9 @@ VERSIONS_PARTS = {
         FORMATS,
     ),
     "upgrade-last": Part(
-        8,
-        "upgrades from the last release",
-        (f"{integration('upgrade')[0]} -k {LAST_RELEASE}",),
+        14,
+        "upgrades from the last release, also while `apply` runs on a timer",
+        (f"{integration('upgrade')[0]} -k {LAST_RELEASE}", *integration("upgrade_defaults")),
         FORMATS,
     ),
     "version-skew": Part(
