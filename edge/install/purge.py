@@ -19,6 +19,15 @@ done
 """
 """Stops the DNS servers of this network namespace only, because a lab has its own."""
 
+END_SHUTDOWN_UNIT_SCRIPT = """\
+if [ -d /run/systemd/system ] && systemctl -q is-active edge-shutdown.service; then
+    systemctl -q mask --runtime edge-shutdown.service || true
+    systemctl -q stop edge-shutdown.service || true
+    systemctl -q unmask --runtime edge-shutdown.service || true
+fi
+"""
+"""The unit refuses a manual stop. While it is masked, it stops without stopping any container."""
+
 REMOVE_NETWORK_SCRIPT = """\
 if nft list table inet tutti >/dev/null 2>&1; then nft delete table inet tutti; fi
 for link in $(ip route show 240.0.0.0/7 | grep -o 'wgt[^ ]*'); do ip link delete "$link"; done

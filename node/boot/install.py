@@ -15,7 +15,12 @@ from msgspec import Struct, field
 from edge import joinfile, proxyfile
 from edge.errors import ConfigError, Unreachable
 from edge.install import apparmor, oci_hook, packages, release_paths, runner, steps, system
-from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT, STORE_RESERVE_FOLDER
+from edge.install.purge import (
+    END_SHUTDOWN_UNIT_SCRIPT,
+    REMOVE_NETWORK_SCRIPT,
+    STOP_DNS_SCRIPT,
+    STORE_RESERVE_FOLDER,
+)
 from edge.install.release_store import NODE_STORE
 from edge.install.steps import FileSpec, InstallRequirements, RemoveFile, StartSystemdUnit
 from edge.services import firewalls
@@ -212,7 +217,8 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
     # The updater would restart the daemon.
     system.run_command("sh", "-ec", release_paths.STOP_UPDATER_SCRIPT)
     runner.perform_install_steps(pending, assume_yes=True)
-    system.run_command("sh", "-ec", release_paths.RESET_NODE_SCRIPT + STOP_DNS_SCRIPT)
+    script = release_paths.RESET_NODE_SCRIPT + END_SHUTDOWN_UNIT_SCRIPT + STOP_DNS_SCRIPT
+    system.run_command("sh", "-ec", script)
     system.perform_install_step(steps.ReloadSystemd())
     shutil.rmtree(NODE_STORE.folder, ignore_errors=True)
     if purge:

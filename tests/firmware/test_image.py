@@ -43,6 +43,7 @@ EXPOSURE = {
     "edge-node.service": HIGHEST_WITH_DROP_INS,
     "edge-guard.service": 1.0,
     "edge-leave.service": 0.9,
+    "edge-shutdown.service": 0.9,
     "edge-firstboot.service": 1.8,
     "edge-boot-ok.service": 2.4,
     "edge-console.service": 1.8,

@@ -303,7 +303,10 @@ def test_connections_made_during_a_flush_are_closed(fleet):
         while not all(m.exists() or t.done() for m, t in zip(marks, trying, strict=True)):
             lab.run(near, "nft flush ruleset")
             time.sleep(0.5)
-        wait(lambda: "table inet tutti" in lab.run(near, "nft list tables"), "the restored table")
+        wait(
+            lambda: "table inet tutti" in lab.run(near, "nft list tables").splitlines(),
+            "the restored table",
+        )
         for each in marks:
             each.unlink(missing_ok=True)
     assert [each.result().split() for each in trying] == [["through", "ended"]] * 2

@@ -8,7 +8,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from edge.install import packages, release_paths
-from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT, STORE_RESERVE_FOLDER
+from edge.install.purge import (
+    END_SHUTDOWN_UNIT_SCRIPT,
+    REMOVE_NETWORK_SCRIPT,
+    STOP_DNS_SCRIPT,
+    STORE_RESERVE_FOLDER,
+)
 from edge.install.steps import FileSpec
 
 MAINTAINER = "Tutti <tutti@localhost>"
@@ -95,7 +100,9 @@ NODE_PACKAGE = DebianPackage(
     description="device daemon that runs signed container deployments",
     depends=tuple(packages.DEVICE_PACKAGES),
     units=("edge-guard.service", "edge-node.service"),
-    remove_script=f"{STOP_DNS_SCRIPT}rm -rf {release_paths.NODE_RELEASES}\n",
+    remove_script=(
+        f"{END_SHUTDOWN_UNIT_SCRIPT}{STOP_DNS_SCRIPT}rm -rf {release_paths.NODE_RELEASES}\n"
+    ),
     purge_paths=(
         *("/var/lib/tutti-node", "/run/tutti-node", STORE_RESERVE_FOLDER),
         *("/var/lib/tutti-upgrade", "/run/tutti-upgrade"),
