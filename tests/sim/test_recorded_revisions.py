@@ -17,7 +17,10 @@ world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 VOLUME = SERVICE | {"volumes": ["data:/data"]}
-REPLICATED = VOLUME | {"replicate": {"every": "10s", "failover_after": "0s"}}
+REPLICATED = VOLUME | {
+    "failover": "available",
+    "replicate": {"every": "10s", "failover_after": "0s"},
+}
 STRICT = {"failover": "strict"}
 PINNED = {"failover": "none"}
 PER_SITE = {"every": "site"}
@@ -153,7 +156,7 @@ def test_former_owner_does_not_start_its_old_revision_after_a_power_cut(world) -
 
 
 def test_blocked_update_does_not_hold_up_a_takeover_after_a_boot(world) -> None:
-    db = VOLUME | {"every": "site"}
+    db = SERVICE | {"every": "site", "volumes": ["/srv/db:/data"], "failover": "available"}
     assert deploy(world, {"db": db}, {}) == ExitCode.OK
     owner = running(world.run_for(5)).node
     health = SERVICE["health"] | {"start_period": "8m"}
