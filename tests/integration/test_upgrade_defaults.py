@@ -50,7 +50,7 @@ replicas = 3
 command = ["true"]
 run = {{}}
 """,
-    "stack/compose.yaml": """name: stack
+    "stack.yaml": """name: stack
 services:
   db:
     image: REGISTRY/web:1
@@ -116,11 +116,11 @@ def mixed(release, tmp_path) -> Iterator[Mixed]:
 
 
 def write_folder(lab: Lab) -> Path:
+    folder = lab.folder / "fleet"
+    folder.mkdir()
     for name, text in FILES.items():
-        path = lab.folder / "fleet" / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text.replace("REGISTRY", lab.registry))
-    return lab.folder / "fleet"
+        (folder / name).write_text(text.replace("REGISTRY", lab.registry))
+    return folder
 
 
 def processes(lab: Lab) -> set[str]:
