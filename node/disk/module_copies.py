@@ -32,6 +32,7 @@ PACKAGES = (
 MODULES = (
     "edge.audit",
     "edge.services.explanations",
+    "edge.util.xattrs",
     "node.failover.downtime",
     "node.failover.downtime_exchange",
     "node.failover.handover",
