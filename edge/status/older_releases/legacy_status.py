@@ -28,7 +28,7 @@ RUNTIME_PROBLEM = "runtime"
 FIREWALL_PROBLEM = "firewall"
 CDI_PROBLEM = "cdi"
 
-_BOOT_WAIT = "it may still be booting, so data and run-once jobs wait for it up to 5 minutes"
+_BOOT_WAIT = "it may still be booting, so "
 _RUNS_COPY = "runs the revision as Tutti 0.2.0 would; upgrade the device"
 _ROTATION_PREFIXES = {
     "waiting": "secret rotation pending: ",
@@ -61,7 +61,9 @@ def translate_report(report: Report) -> Report:
     for status in report.replicas:
         failure = failures.get((status.slot, status.version), "")
         replicas.append(replace(status, conditions=_parse_reason(status.reason, failure)))
-    neighbours = (replace(each, is_awaited=each.reason == _BOOT_WAIT) for each in report.neighbours)
+    neighbours = (
+        replace(each, is_awaited=each.reason.startswith(_BOOT_WAIT)) for each in report.neighbours
+    )
     return replace(report, replicas=tuple(replicas), neighbours=tuple(neighbours))
 
 

@@ -42,7 +42,6 @@ def device(root, name, terms):
         pytest.param([1, 3, 5], [2, 0, 4, 0], True, id="two stalls"),
         pytest.param([1, 3, 0, 3], [2, 0], True, id="then a stop and a start"),
         pytest.param([2], [1, 0], False, id="a failover"),
-        pytest.param([1, 0, 3], [2, 0], False, id="a failover and back"),
         pytest.param([2, 4], [1, 0, 3, 0], False, id="a duplicate on the first volume"),
         pytest.param([1, 3], [0], False, id="unknown history"),
     ],
@@ -59,3 +58,11 @@ def test_a_standby_is_not_called_a_duplicate_as_the_owner_may_have_been_off(tmp_
     (volume,) = find_left_behind_volumes(NOTES, nodes, {DB: "n1"})
     texts = (volume.summary, volume.reason, volume.remedies, volume.reattach_warning)
     assert not any("duplicate" in each for each in texts)
+
+
+def test_a_volume_that_is_younger_than_the_running_one_is_not_reattached(tmp_path):
+    """After a failover and back, the replica has its first data again."""
+    nodes = [device(tmp_path, "n1", [1, 0, 3]), device(tmp_path, "n2", [2, 0])]
+    (volume,) = find_left_behind_volumes(NOTES, nodes, {DB: "n1"})
+    assert not volume.is_duplicate
+    assert "reattach" not in volume.command

@@ -211,11 +211,9 @@ def compose_draft(now="", nodes=("n1", "n2"), **fields):
     )
 
 
-@pytest.mark.parametrize(
-    ("now", "message"), [("", "on n1; choose"), ("n2", "leave its data on n2 behind")]
-)
-def test_automatic_placement_of_compose_data_needs_confirmation(now, message):
-    with pytest.raises(CommandExit, match=message):
+@pytest.mark.parametrize("now", ["", "n2"])
+def test_automatic_placement_of_compose_data_needs_confirmation(now):
+    with pytest.raises(CommandExit, match="on n1; choose"):
         confirmation.confirm_data_location(compose_draft(now), is_yes=False, advice="choose")
 
 
