@@ -65,6 +65,7 @@ TYPES = (
     "edge.model.replication.DataStatus",
     "edge.model.replication.EpochStatus",
     "edge.model.replication.TailStatus",
+    "edge.model.replication.TakeoverStatus",
     "edge.rollout.strategies.StrategyName",
 )
 """Types that those modules take or return but do not export, by released path."""

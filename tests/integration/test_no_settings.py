@@ -40,10 +40,15 @@ class Shop(LoadedDatabase):
     def has_alert(self, kind: str) -> bool:
         return any(each["kind"] == kind for each in self.lab.rows_or_none("alerts"))
 
+    def is_fleet_healthy(self) -> bool:
+        status = self.lab.edgectl("status", code=None)
+        print(status.stdout)
+        return not status.returncode
+
     def assert_complete(self) -> None:
         self.wait_for_commit()
         assert not self.missing_rows()
-        wait(lambda: not self.lab.edgectl("status", code=None).returncode, "status", every=1)
+        wait(self.is_fleet_healthy, "status", every=2)
 
 
 @pytest.fixture(scope="module")
