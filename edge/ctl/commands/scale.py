@@ -47,8 +47,8 @@ from edge.documents import Deployment
 from edge.errors import ManifestError, TrustError
 from edge.manifest.readers import REPLICAS_MAX
 from edge.model import Workload
-from edge.names import REPLICAS_PER_SITE_MAX, deployment_of
-from edge.placement import revision_changes, slot_kinds
+from edge.names import REPLICAS_PER_SITE_MAX, deployment_of, workload_of
+from edge.placement import revision_changes, slot_kinds, volumes
 from edge.status import rollout_status
 from edge.util.text_utils import join_truncated
 
@@ -200,6 +200,8 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
             raise TrustError("out-of-scope", f"{problem}; ask an operator who may deploy it")
         base, is_rolling = _revision_to_change(fleet, newest, request)
         draft = _prepare(fleet, newest, base, request, is_rolling=is_rolling)
+        if request.verb == "scale":
+            _check_single_writer(fleet, base, draft, request)
         submission.check_schedulable(draft, allow_unplaced=request.allow_unplaced)
         _confirm(draft, base, request)
         if not request.is_stop:
@@ -339,6 +341,29 @@ def _check_scalable(name: str, selected: Sequence[Workload], request: ScaleReque
         request.refuse(
             f"{why} {overrides.describe_replicas(workload)}; change that in its manifest, "
             "or use `edgectl stop` and `edgectl start`"
+        )
+
+
+def _check_single_writer(
+    fleet: Fleet, base: Deployment, draft: PreparedDeploy, request: ScaleRequest
+) -> None:
+    """Refuse more replicas of a workload that writes data, unless its file has several."""
+    (old,) = targets.matching_workloads(base, request.target)
+    count = draft.deployment.workloads_by_name[old.name].replicas
+    if overrides.without_overrides(old).replicas > 1 or count <= max(old.replicas, 1):
+        return
+    named = volumes.data_volumes(old).intersection(volumes.writable_mount_sources(old))
+    # The image may be unknown on this machine, but the devices report its anonymous volumes.
+    stored = (each for node in fleet.snapshot.nodes() for each in node.volumes or ())
+    own = (e for e in stored if e.deployment == base.name and e.from_image and not e.replaced)
+    is_reported = any(workload_of(each.slot) == old.name for each in own)
+    if named or is_reported or old.name in draft.impact_input.image_volumes:
+        data = f"volume {join_truncated(sorted(named))}" if named else "a VOLUME of its image"
+        request.refuse(
+            f"it writes to {data}, and more replicas would share those files or start empty behind"
+            f" the same service name. If its program supports that, write `replicas = {count}` in"
+            " its file, or mark the volume `:cache` (in a Compose file, `deploy.replicas`, or"
+            " `x-edge: { cache: true }` under the top-level volume)"
         )
 
 

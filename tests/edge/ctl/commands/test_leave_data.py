@@ -341,3 +341,28 @@ def test_a_folder_does_not_lend_its_name_to_another_project(site):
     assert "name:" in site.err
     assert compose(site, "    command: [serve]\n", "copy/shop", "wiki") == 0
     assert compose(site, "name: shop\n", "photos/shop", "photos") == 0
+
+
+@pytest.mark.parametrize("settings", [DATA, f'{DATA}every = "site"\n'])
+def test_scale_does_not_multiply_a_single_writer(site, settings):
+    assert deploy(site, settings) == 0
+    assert site.run("scale shop/db 2 --yes --leave-data") == 1
+    assert site.revision.version == 1
+    assert all(each in site.err for each in ("replicas = 2", ":cache"))
+    assert site.run("stop shop") == 0
+    assert site.run("scale shop/db 2 --yes") == 1
+    assert site.run("scale shop/db 1 --yes") == 0
+
+
+def test_scale_does_not_multiply_a_writer_that_only_its_device_reports(site):
+    start_anonymous(site)
+    assert site.run("scale shop/db 2 --yes") == 1
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [f"{DATA}replicas = 2\n", 'volumes = ["data:/data:cache"]\n', 'volumes = ["data:/data:ro"]\n'],
+)
+def test_scale_multiplies_what_is_no_single_writer(site, settings):
+    assert deploy(site, settings) == 0
+    assert site.run("scale shop/db 3 --yes") == 0
