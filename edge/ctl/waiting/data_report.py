@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from edge import control_labels
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.deploy.revisions import finished_jobs
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import fanout, volumes
 from edge.ctl.rollout import current_revision, old_revisions
@@ -68,9 +69,11 @@ def describe_failure(
             yield f"  {health}"
             return
     if not affected:
+        jobs = join_truncated(finished_jobs.due_jobs(deployment))
+        repeated = f", but may have run job {jobs} again" if jobs else ""
         yield (
-            f"note: revision {deployment.version} changed no job and no workload that writes to a"
-            " volume; data was not rolled back, and `edgectl volumes` lists any restore points"
+            f"note: revision {deployment.version} changed no workload that writes to a volume"
+            f"{repeated}; data was not rolled back, and `edgectl volumes` lists any restore points"
         )
         yield f"  {health}"
         return

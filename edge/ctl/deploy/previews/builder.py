@@ -31,7 +31,7 @@ from edge.ctl.deploy.previews.plan import (
     without_compose_defaults,
 )
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import held_sites, overrides, wave_resolution
+from edge.ctl.deploy.revisions import finished_jobs, held_sites, overrides, wave_resolution
 from edge.ctl.failover import prediction
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -78,6 +78,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
             *plan.call_notes,
             *(each.problem for each in planned.site_conflicts),
             *site_exceptions.describe_exceptions(fleet, deployment),
+            *_repeated_job_notes(planned),
         ),
     )
     plan = _add_replication(fleet, plan, data_input, sealed.newly_approved)
@@ -103,6 +104,14 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         has_failed=planned.has_failed,
         uploader=request.uploader,
     )
+
+
+def _repeated_job_notes(planned: PlannedRevision) -> list[str]:
+    if planned.running is None or planned.deployment is planned.before:
+        return []
+    known = planned.running.workloads_by_name
+    due = finished_jobs.due_jobs(planned.deployment)
+    return [f"job {name} runs again" for name in due if name in known]
 
 
 def _add_running_changes(plan: DeployPlan, planned: PlannedRevision) -> DeployPlan:

@@ -13,6 +13,7 @@ from edge import control_labels
 from edge.ctl.deploy.revisions import held_sites, overrides
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.placement import slot_kinds
 from edge.rollout import replacement
 from edge.runs import dependencies
 
@@ -23,6 +24,16 @@ SITE_EXCEPTIONS_MAX = 16
 def run_once_jobs(revision: Deployment) -> list[str]:
     workloads = revision.workloads_by_name
     return [name for name in workloads if dependencies.is_run_once_job(name, workloads)]
+
+
+def due_jobs(revision: Deployment) -> list[str]:
+    """Return the active run-once jobs for which no run of an earlier revision counts."""
+    jobs = (revision.workloads_by_name[name] for name in run_once_jobs(revision))
+    return [
+        job.name
+        for job in filter(slot_kinds.is_active, jobs)
+        if control_labels.first_counted_run(job, revision.version) == revision.version
+    ]
 
 
 def without_labels(workloads: Iterable[Workload]) -> tuple[Workload, ...]:

@@ -4,7 +4,9 @@ import pytest
 
 from edge import control_labels
 from edge.ctl.deploy.revisions import overrides
-from edge.ctl.waiting import watch
+from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.volumes import failed_update
+from edge.ctl.waiting import data_report, watch
 from edge.model import Run
 from tests.support import builders, scripted_site
 
@@ -73,3 +75,21 @@ def test_stopping_the_whole_deployment_needs_no_confirmation(shop):
     shop.features.pop()
     shop.report("n1", "shop/web.1", "shop/load.1")
     assert shop.run("stop shop") == 0
+
+
+def test_a_plan_names_the_job_that_runs_again(shop):
+    changed = builders.workload("web", command=("new",))
+    assert not shop.hub.submit(builders.deployment("shop", 2, workloads=(changed, JOB)))
+    assert shop.run("rollout undo shop") == 0
+    assert "job load runs again" in shop.err
+
+
+def test_the_note_after_a_failure_names_the_repeated_job(shop, monkeypatch):
+    db = scripted_site.db()
+    for revision in (2, 3):
+        web = builders.workload("web", command=(f"v{revision}",))
+        assert not shop.hub.submit(builders.deployment("shop", revision, workloads=(web, JOB, db)))
+    monkeypatch.setattr(failed_update, "affected_writers", lambda *_: set())
+    with open_fleet() as fleet:
+        note, _ = data_report.describe_failure(fleet, shop.revision, may_wait=False)
+    assert "job load" in note
