@@ -29,7 +29,7 @@ from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import approval_prompt
 from edge.documents import Deployment, Node
-from edge.errors import ConfigError
+from edge.errors import ConfigError, ManifestError
 from edge.manifest import Manifest
 from edge.placement import volumes
 
@@ -135,8 +135,7 @@ def prepare_deploy(
     if not problem and request.has_implied_name:
         problem = project_names.other_project_problem(draft.running, draft.deployment)
     if not problem and is_manifest:
-        voters = failover_modes.count_voters(request, draft.before, planned.failover.inputs)
-        problem = failover_modes.find_problem(request, draft.impact_input.image_volumes, voters)
+        problem = _check_failover_modes(request, planned, draft)
     if not problem and (is_manifest or _mounts_other_volumes(draft)):
         inputs = replace(draft.impact_input, before=draft.running)
         problem = remounts.separated_volume_problem(inputs, draft.plan.changes)
@@ -157,6 +156,17 @@ def prepare_deploy(
     if not request.is_dry or (leader_problem and is_manifest):
         raise ConfigError(problem)
     return replace(draft, plan=replace(draft.plan, warnings=(problem, *draft.plan.warnings)))
+
+
+def _check_failover_modes(
+    request: DeployRequest, planned: PlannedRevision, draft: PreparedDeploy
+) -> str:
+    """Raise if the file's failover modes are refused; a dry run returns the reason instead."""
+    voters = failover_modes.count_voters(request, draft.before, planned.failover.inputs)
+    problem = failover_modes.find_problem(request, draft.impact_input.image_volumes, voters)
+    if problem and not request.is_dry:  # only this type of error is printed on several lines
+        raise ManifestError(f"cannot deploy {request.name}: {problem}")
+    return problem
 
 
 def _draft_with_data_check(

@@ -238,3 +238,19 @@ def test_a_command_can_still_change_a_revision_whose_mode_a_file_may_not_have(si
     sign_as_released(site, shop(DATA + AVAILABLE))
     site.run("stop shop --yes --timeout 1s")
     assert site.revision.version == 2
+
+
+def test_each_choice_for_a_pair_has_a_line_of_its_own(site):
+    remove_third_device(site)
+    assert not deploy(site, shop(REPLICATED))
+    choices = zip(('"available"', '"none"', "witness"), site.err.splitlines()[-3:], strict=True)
+    assert all(choice in line for choice, line in choices)
+
+
+def test_a_stop_or_start_is_not_taken_for_a_rename(site):
+    add_device(site, "n3")
+    every = 'every = "site"\n'
+    assert deploy(site, shop(REPLICATED + every, web=every))
+    for command in ("stop shop", "start shop"):
+        assert site.run(command) == 0
+        assert "rename" not in site.err
