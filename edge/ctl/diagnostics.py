@@ -167,7 +167,8 @@ def _next_deploys(local: LocalState) -> Iterator[Finding]:
 
 
 def _pending_defaults(local: LocalState, *, is_brief: bool) -> Iterator[Finding]:
-    if unstaged := join_truncated(sorted(local.unstaged)):  # new ones too, so it is no warning
+    join = join_truncated if is_brief else ", ".join
+    if unstaged := join(sorted(local.unstaged)):  # new ones too, so it is no warning
         yield passed_finding("defaults", f"the next update of {unstaged} goes to one device first")
     names = sorted(name for name, changes in local.pending_defaults.items() if changes)
     listed = names[:MAX_LISTED] if is_brief else names

@@ -48,7 +48,7 @@ class Shop(LoadedDatabase):
     def assert_complete(self) -> None:
         self.wait_for_commit()
         assert not self.missing_rows()
-        wait(self.is_fleet_healthy, "status", every=2)
+        wait(self.is_fleet_healthy, "the alerts to resolve", within=240, every=5)
 
 
 @pytest.fixture(scope="module")

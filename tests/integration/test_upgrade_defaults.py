@@ -154,7 +154,7 @@ def test_an_upgrade_restarts_nothing_and_protects_the_signed_revisions(mixed):
     lab.edgectl("apply", str(timer.folder), "--exit-code")
     findings = json.loads(lab.edgectl("doctor", "-o", "json", code=None).stdout)
     pending = " ".join(each["text"] for each in findings if each["subject"] == "defaults")
-    assert all(name in pending for name in DEPLOYMENTS)
+    assert not [name for name in DEPLOYMENTS if name not in pending], pending
     assert PASSWORD not in pending
 
     node = database.node()
