@@ -627,7 +627,7 @@ def explain_together(failures: Iterable[Unplaced | Unmatched]) -> list[str]:
         if isinstance(failure, Unmatched):
             rejected.append((f"{failure.deployment}/{failure.workload}", why))
         elif failure.waits_for is None:
-            if "@" in failure.slot and [*failure.reasons.values()] == ["is drained"]:
+            if "@" in failure.slot and [*failure.reasons.values()] == [filters.DRAINED]:
                 why = f"{min(failure.reasons)} is drained"
             if failure.data_node:
                 why += f"; fix that, or {_leave_data_advice(failure.data_node)}"
@@ -646,6 +646,8 @@ def _explain_wait(failure: Unplaced, node: NodeName) -> str:
     if failure.remedy:
         return f"{failure.slot} waits for {node} ({state}): {failure.remedy}"
     problem = f"{failure.slot} waits for {node}, which has its data ({state})"
+    if state in {filters.CORDONED, filters.DRAINED}:
+        problem += f"; to start it there, run `edgectl node uncordon {node}`"
     return f"{problem}; {_leave_data_advice(node)}"
 
 

@@ -30,6 +30,8 @@ from edge.util.units import GIB, MIB
 _NEWEST_SCHEMA = schemas.newest_schema()
 _EVERY_WITHOUT_LABEL = ("", slot_kinds.ONE_REPLICA_PER_DEVICE, slot_kinds.ONE_REPLICA_PER_SITE)
 NOT_HEARD_FROM = "not heard from"
+CORDONED = "is cordoned"
+DRAINED = "is drained"
 UNSUPPORTED_LIMIT_MESSAGES = {
     "memory": "cannot limit memory: add cgroup_enable=memory to its kernel's command "
     "line (Raspberry Pi: /boot/firmware/cmdline.txt) and reboot it",
@@ -186,9 +188,9 @@ def _scheduled(ask: Ask, node: NodeView) -> str | None:
     if ask.is_tied:
         return None
     if node.scheduling == "drained":
-        return "is drained"
+        return DRAINED
     if node.scheduling == "cordoned" and not ask.stays:
-        return "is cordoned"
+        return CORDONED
     return None
 
 

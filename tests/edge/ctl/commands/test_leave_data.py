@@ -366,3 +366,11 @@ def test_scale_does_not_multiply_a_writer_that_only_its_device_reports(site):
 def test_scale_multiplies_what_is_no_single_writer(site, settings):
     assert deploy(site, settings) == 0
     assert site.run("scale shop/db 3 --yes") == 0
+
+
+def test_a_start_on_a_cordoned_device_names_the_remedy_that_keeps_the_data(site):
+    start_database(site)
+    assert site.run("node cordon n1") == site.run("stop shop") == 0
+    site.report("n1", volumes=(stored(),))
+    site.run("start shop")
+    assert "edgectl node uncordon n1" in site.err
