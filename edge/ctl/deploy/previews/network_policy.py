@@ -11,8 +11,10 @@ from msgspec.structs import replace
 from edge.ctl.deploy.previews import log_access
 from edge.ctl.deploy.previews.plan import DeployPlan, NetworkPolicyChange, ReplicaChangeKind
 from edge.documents import Deployment
+from edge.model import Workload
 from edge.names import deployment_of
 from edge.placement.ports import FUNCTION_PORT_MIN, SUGGESTED_PORT, http_trigger_host_ports
+from edge.runs import dependencies
 from edge.services import explanations, policy
 from edge.status import revision_diff
 from edge.util.text_utils import join_truncated
@@ -158,14 +160,25 @@ def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[st
 
 
 def _declared_calls(deployments: Deployments) -> set[tuple[str, str]]:
-    """Return the (client, service) pairs that the manifest keys `calls` and `accepts` declare."""
+    """Return the (client, service) pairs that `calls`, `accepts` and `needs` declare."""
     pairs = set()
     for deployment in deployments.values():
         for workload in deployment.workloads:
             own = f"{deployment.name}/{workload.name}"
             pairs |= {(own, service) for service in workload.all_calls}
             pairs |= {(caller, own) for caller in workload.accepts}
+            pairs |= {(own, f"{deployment.name}/{e}") for e in _closed_needs(deployment, workload)}
     return pairs
+
+
+def _closed_needs(deployment: Deployment, workload: Workload) -> Iterator[str]:
+    """Yield the services that a workload needs, and so probably calls, but that open no port."""
+    for need in dependencies.direct_dependencies(workload):
+        needed = deployment.workloads_by_name.get(need.workload)
+        if needed is None or needed.run or policy.is_service(needed):
+            continue
+        if {workload.network, needed.network}.isdisjoint({"none", "host"}):
+            yield needed.name
 
 
 def _shadowed_names(deployments: Deployments, name: str) -> Iterator[str]:
