@@ -168,7 +168,11 @@ def test_a_first_deploy_misses_a_standby_only_if_its_neighbour_is_off(world, is_
     if is_alone:
         world.nodes["n2"].cut_power()
         world.run_for(40)
-    write_manifest("shop", SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}})
+    write_manifest(
+        "shop",
+        SERVICE
+        | {"volumes": ["data:/data"], "replicate": {"every": "10s"}, "failover": "available"},
+    )
     commands.run_later(world, "deploy shop.toml --yes", 0.0)
     problems = set()
     for _ in range(300):
@@ -188,7 +192,11 @@ def test_plan_states_the_condition_of_strict_failover_instead_of_a_promise(world
     ("world", "has_point"), [({"a": 1}, True), ({"a": 2}, False)], indirect=["world"]
 )
 def test_an_update_warns_only_if_it_gets_no_restore_point(world, has_point) -> None:
-    database = SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
+    database = SERVICE | {
+        "volumes": ["data:/data"],
+        "replicate": {"every": "10s"},
+        "failover": "available",
+    }
     assert deploy(world, {"db": database}) == ExitCode.OK
     primary = world.run_for(20).container_runs[-1].node
     for name in world.nodes.keys() - {primary}:
