@@ -59,6 +59,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input)
     staged_rows = rows.replicas if plan.is_new_version and deployment.fallback else ()
+    unset = targets.describe_missing(sealed.missing)
     plan = replace(
         plan,
         warnings=(
@@ -69,10 +70,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         ),
         voters=planned.failover.voters,
         prospects=planned.failover.predictions,
-        secrets=(
-            *(f"secret {name} was never set" for name in targets.describe_missing(sealed.missing)),
-            *sealed.notes,
-        ),
+        secrets=(*(f"secret {name} was never set" for name in unset), *sealed.notes),
         approvals=tuple(sealed.approval_notes),
         call_notes=(
             *plan.call_notes,
