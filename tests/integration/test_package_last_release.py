@@ -13,7 +13,7 @@ from tests.support.package_upgrades import BASE, WEB, Fleet, reports_healthy_rep
 from tests.support.packaged_fleet import apt_install, edit_package
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]
-LAST_RELEASE = "0.5.0"
+LAST_RELEASE = "0.6.0"
 
 
 @pytest.fixture(scope="module")
@@ -38,11 +38,9 @@ def unit_property(device: Device, unit: str, name: str) -> str:
 def check_units(device: Device, *, is_upgraded: bool) -> None:
     device.wait(lambda: reports_healthy_replicas(device), "the daemon's status")
     assert not device.run("systemctl list-units --no-legend --state=failed 'edge-*'")
-    # After an undo, systemd keeps the path unit until the next boot, but it has nothing to start.
-    assert device.succeeds("systemctl is-active edge-reset.path") or not is_upgraded
-    assert (unit_property(device, "edge-reset.service", "LoadState") == "loaded") == is_upgraded
-    for unit in ("edge-node.service", "system.slice"):
-        assert (unit_property(device, unit, "MemoryMin") != "0") == is_upgraded, unit
+    # After an undo, systemd keeps the running unit until the next boot.
+    assert device.succeeds("systemctl is-active edge-shutdown.service") or not is_upgraded
+    assert ("edge-shutdown" in unit_property(device, "edge-node.service", "Wants")) == is_upgraded
 
 
 def test_an_upgrade_over_the_air_brings_the_new_units(fleet: Fleet) -> None:

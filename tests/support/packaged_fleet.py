@@ -21,7 +21,7 @@ from edge.image.package.debian import NODE_PACKAGE
 from tests.stock.device import Device
 from tests.support import debian, nspawn
 from tests.support.labs import ROOT, Lab, lab
-from tests.support.release_commits import RELEASE_0_2, RELEASE_0_3, RELEASE_0_5
+from tests.support.release_commits import RELEASE_0_2, RELEASE_0_3, RELEASE_0_5, RELEASE_0_6
 
 BUILD_RELEASED = """\
 import sys
@@ -34,6 +34,7 @@ RELEASES = {
     "0.2.0": (RELEASE_0_2, BUILD_RELEASED.format("make", "NODE", "build")),
     "0.3.0": (RELEASE_0_3, BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
     "0.5.0": (RELEASE_0_5, BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
+    "0.6.0": (RELEASE_0_6, BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
 }
 """Each release's commit, and the script that builds its package."""
 DAEMON = "node/daemon.py"
