@@ -31,13 +31,14 @@ def cache_volumes(workloads: Collection[Workload]) -> frozenset[str]:
     return all_named_volumes(workloads) - all_data_volumes(workloads)
 
 
-def pinning_volumes(workload: Workload) -> frozenset[str]:
-    """Return the named volumes for which a replica waits, whatever its ``failover``.
+def reproducible_volumes(workload: Workload) -> set[str]:
+    """Return the seeded volumes that are mounted read-only, which any device can fill again."""
+    return workload.seeds.keys() - writable_mount_sources(workload)
 
-    A seeded volume that is mounted read-only does not count, because any device can fill it again.
-    """
-    reproducible = workload.seeds.keys() - writable_mount_sources(workload)
-    return data_volumes(workload) - reproducible
+
+def pinning_volumes(workload: Workload) -> frozenset[str]:
+    """Return the named volumes for which a replica waits, whatever its ``failover``."""
+    return data_volumes(workload) - reproducible_volumes(workload)
 
 
 def waits_for_data(group: Collection[Workload], *, has_image_volumes: bool = False) -> bool:
@@ -121,9 +122,8 @@ def data_on_node(node: NodeView, slot: str, workload: Workload) -> tuple[str, ..
 
 def is_pinned_to(node: NodeView, slot: str, workload: Workload) -> bool:
     """Return whether a device has a volume that a replica waits for, whatever its ``failover``."""
-    reproducible = data_volumes(workload) - pinning_volumes(workload)
-    stored = data_on_node(node, slot, workload)
-    return any(not each.startswith("/") and each not in reproducible for each in stored)
+    stored = set(data_on_node(node, slot, workload)) - reproducible_volumes(workload)
+    return any(not each.startswith("/") for each in stored)
 
 
 def may_leave_data_behind(node: NodeView) -> bool:

@@ -9,9 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from msgspec import Struct
 
-from edge import control_labels
 from edge.documents import Deployment
-from edge.model import Workload
 from edge.names import deployment_of
 from edge.placement import volumes
 from edge.rollout.replacement import can_keep_container
@@ -51,19 +49,14 @@ def affected_workloads(
     is_job = dependencies.is_run_once_job(name, workloads)
     if is_job:
         reached |= dependencies.all_dependencies(workloads, name) & workloads.keys()
-    sources = {source for each in reached for source in _data_sources(workloads[each])}
+    sources = {e for each in reached for e in volumes.written_data_sources(workloads[each])}
     users = (*new.workloads, *(old.workloads if old else ()))
-    affected = {each.name for each in users if sources & _data_sources(each)}
+    affected = {each.name for each in users if sources & volumes.written_data_sources(each)}
     affected |= reached.intersection(with_image_volumes)
     if affected and is_job:  # the clients of a migrated database write to it too
         servers = {name, *affected}
         affected |= {e for e in workloads if servers & dependencies.all_dependencies(workloads, e)}
     return tuple(sorted({name, *affected})) if affected else ()
-
-
-def _data_sources(workload: Workload) -> set[str]:
-    written = volumes.writable_mount_sources(workload)
-    return {each for each in written if not control_labels.is_cache(workload, each)}
 
 
 def oldest_safe_revision(migrations: Migrations, deployment: str, workload: str = "") -> int:

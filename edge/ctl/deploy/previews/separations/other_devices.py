@@ -98,7 +98,7 @@ def _required_data(node: NodeView, slot: str, new: Workload, old: Workload | Non
     """
     shared = set() if new.failover == "none" else volumes.writable_mount_sources(new)
     used = {each.source for each in old.volumes} if old else set()
-    reproducible = volumes.data_volumes(new) - volumes.pinning_volumes(new)
+    reproducible = volumes.reproducible_volumes(new)
     return [
         each
         for each in volumes.data_on_node(node, slot, new)
