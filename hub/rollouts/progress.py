@@ -11,7 +11,7 @@ The progress deadline does not run while the rollout waits only for:
 - an update window or a busy application;
 - a workload's operating hours, or the sensor readings that ``fail_on`` needs.
 
-A default rollout has no progress deadline, because nobody has said how long a download may take.
+A default rollout has no progress deadline, because no setting limits the time for a download.
 """
 
 from collections.abc import Collection, Iterable

@@ -53,7 +53,7 @@ def find_credentials(workload: Workload) -> Iterator[SignedCredential]:
 
 def _find_in_settings(workload: Workload) -> Iterator[SignedCredential]:
     settings = replace(workload, files={}, mounts={}, seeds={}, value_tables={}, site_values={})
-    if settings.health and settings.health.from_image:  # whoever can pull the image can read it
+    if settings.health and settings.health.from_image:  # already readable in the image
         settings = replace(settings, health=None)
     for item in user_texts.find_user_texts(msgspec.json.decode(msgspec.json.encode(settings))):
         name = str(item.path[-1])
