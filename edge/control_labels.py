@@ -104,6 +104,12 @@ def with_leave_data(workload: Workload, nodes: Iterable[str]) -> Workload:
     return replace(workload, prefer=workload.prefer | labels)
 
 
+def without_leave_data(workload: Workload) -> Workload:
+    """Return a workload without the record of ``--leave-data``, which is for one revision only."""
+    consents = (key for key in workload.prefer if key.startswith(LEAVE_DATA_LABEL_PREFIX))
+    return without_labels(workload, *consents)
+
+
 def leaves_data_on(workload: Workload, node: str) -> bool:
     """Return whether `with_leave_data` has named a device."""
     return f"{LEAVE_DATA_LABEL_PREFIX}{node}" in workload.prefer
@@ -218,8 +224,7 @@ def move_requests(workload: Workload) -> dict[str, str]:
 
 def without_move_requests(workload: Workload) -> Workload:
     """Return a workload without its move markers and ``--leave-data``, so that none is repeated."""
-    consents = (key for key in workload.prefer if key.startswith(LEAVE_DATA_LABEL_PREFIX))
-    return without_labels(workload, *move_requests(workload), *consents)
+    return without_labels(without_leave_data(workload), *move_requests(workload))
 
 
 def with_drain_labels(

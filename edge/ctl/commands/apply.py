@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.ctl.apply import changeset, export, mounted_files, promotion
 from edge.ctl.apply.changeset import ChangeSet
 from edge.ctl.apply.folder import read_manifest_folder, write_pinned_builds
@@ -161,7 +162,8 @@ def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     for workload in deployment.workloads:
         if override := overrides.describe_override(workload):
             terminal.print_message(f"note: {workload.name} {override}; the manifest omits that")
-    workloads = tuple(map(overrides.without_overrides, deployment.workloads))
+    written = map(overrides.without_overrides, deployment.workloads)
+    workloads = tuple(map(control_labels.without_leave_data, written))
     exported = export.export_manifest(replace(deployment, workloads=workloads))
     mounted = mounted_files.entries_by_path(workloads)
     if into is not None and any(each.folder_images for each in workloads):

@@ -20,15 +20,16 @@ from edge.ctl.deploy.previews.layout_edits import remounts
 from edge.ctl.deploy.previews.plan import without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.previews.separations import refusal
-from edge.ctl.deploy.revisions import finished_jobs, leader_rules, project_names
+from edge.ctl.deploy.revisions import equivalence, leader_rules, project_names
 from edge.ctl.deploy.revisions.layout_edits import reused_names
 from edge.ctl.deploy.revisions.older_releases import outdated_sites
 from edge.ctl.deploy.revisions.unset_secrets import unset_secret_problem
+from edge.ctl.deploy.revisions.wave_resolution import same_rollout_settings
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import approval_prompt
-from edge.documents import Deployment, Node
+from edge.documents import Node
 from edge.errors import ConfigError, ManifestError
 from edge.manifest import Manifest
 from edge.placement import volumes
@@ -97,90 +98,70 @@ def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
 
 
 def _prepare_manifest(fleet: Fleet, request: DeployRequest) -> tuple[DeployRequest, PreparedDeploy]:
-    """Prepare a fitted request, which keeps its deployed defaults if they are its only change."""
+    """Prepare a fitted request, which keeps its deployed defaults if its file has not changed."""
     deployed = fleet.snapshot.deployment(request.name)
     kept = changed_defaults.with_deployed_defaults(request, deployed) if deployed else request
-    if deployed and kept != request and _has_workloads_of(fleet, kept, deployed):
-        _, draft = _draft_revision(fleet, kept)
-        if not draft.plan.is_new_version:
-            return kept, draft
-    return request, prepare_deploy(fleet, request, is_manifest=True)
+    if deployed and equivalence.has_same_workloads(deployed, kept):
+        planned, draft = _draft_revision(fleet, kept)
+        is_unchanged = same_rollout_settings(deployed.rollout, draft.deployment.rollout)
+        if is_unchanged or kept == request:
+            kept = replace(kept, is_file_unchanged=is_unchanged)
+            return kept, _check_draft(fleet, kept, planned, draft, is_manifest=True)
+    planned, draft = _draft_revision(fleet, request)
+    return request, _check_draft(fleet, request, planned, draft, is_manifest=True)
 
 
-def _has_workloads_of(fleet: Fleet, request: DeployRequest, deployed: Deployment) -> bool:
-    workloads = site_exceptions.with_holds(fleet, request).workloads
-    return workloads == finished_jobs.without_labels(deployed.workloads)
+def prepare_deploy(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
+    """Return the next revision of a command that changes a deployed one, with its preview."""
+    planned, draft = _draft_revision(fleet, request)
+    draft = _check_draft(fleet, request, planned, draft, is_manifest=False)
+    after = draft.deployment
+    is_compose = all(map(privileges.is_from_compose, after.workloads))
+    plan = without_compose_defaults(draft.plan, draft.before, after, is_compose=is_compose)
+    return replace(draft, plan=plan)
 
 
-def prepare_deploy(
-    fleet: Fleet, request: DeployRequest, *, is_manifest: bool = False
+def _check_draft(
+    fleet: Fleet,
+    request: DeployRequest,
+    planned: PlannedRevision,
+    draft: PreparedDeploy,
+    *,
+    is_manifest: bool,
 ) -> PreparedDeploy:
-    """Return the next revision, unsigned, with a preview of its effects."""
-    planned, draft, data_problem = _draft_with_data_check(fleet, request, is_manifest=is_manifest)
-    if not is_manifest:  # `manifest_warnings` knows the format of the file
-        after = draft.deployment
-        is_compose = all(map(privileges.is_from_compose, after.workloads))
-        plan = without_compose_defaults(draft.plan, draft.before, after, is_compose=is_compose)
-        draft = replace(draft, plan=plan)
+    """Raise if a new revision is refused; a dry run gets the refusal as a warning instead."""
     if not draft.plan.is_new_version:
         return draft
+    separations = refusal.find_separations(fleet, request, planned, draft, is_manifest=is_manifest)
+    if request.leaves_data:
+        if any(each.node for each in separations):
+            planned, draft = _draft_revision(fleet, refusal.with_leave_data(request, separations))
+        draft = _with_warnings(draft, refusal.format_consequences(separations))
     site_exceptions.check_stops(fleet, draft.running, draft.deployment)
     leader_problem = _leader_edit_problem(fleet, draft) or leader_rules.find_site_problem(
         draft.before, planned.failover.inputs, planned.current_nodes
     )
-    problem = leader_problem or _reused_name_problem(fleet, draft)
-    if not problem and is_manifest:
-        replicas = (row for row in fleet.snapshot.replicas() if row.deployment == request.name)
-        problem = plaintext.find_problem(request, draft.secret_changes, replicas)
-    if not problem and request.has_implied_name:
-        problem = project_names.other_project_problem(draft.running, draft.deployment)
-    if not problem and is_manifest:
-        problem = _check_failover_modes(request, planned, draft)
-    if not problem and (is_manifest or _mounts_other_volumes(draft)):
-        inputs = replace(draft.impact_input, before=draft.running)
-        problem = remounts.separated_volume_problem(inputs, draft.plan.changes)
-    problem = problem or data_problem
-    # An old device that has joined since the deploy must not block a stop, a move or an undo.
-    was_checked = not is_manifest and outdated_sites.needs_upgraded_sites(draft.before)
-    adds_hold = draft.before and draft.deployment.held_sites.keys() - draft.before.held_sites.keys()
-    if not problem and (adds_hold or not was_checked):
-        hosts = set(planned.placement.places.values())
-        nodes = planned.scheduling.nodes
-        problem = outdated_sites.outdated_site_problem(draft.deployment, nodes, hosts)
-    problem = problem or unset_secret_problem(
-        draft.running, draft.deployment, draft.secret_changes.missing, fleet.snapshot.replicas()
+    replicas = fleet.snapshot.replicas()
+    missing = draft.secret_changes.missing
+    problem = (
+        leader_problem
+        or _reused_name_problem(fleet, draft)
+        or (_file_problem(fleet, request, planned, draft) if is_manifest else "")
+        or _remount_problem(draft, is_manifest=is_manifest)
+        or ("" if request.leaves_data else refusal.format_refusal(separations))
+        or _outdated_site_problem(planned, draft, is_manifest=is_manifest)
+        or unset_secret_problem(draft.running, draft.deployment, missing, replicas)
     )
     if not problem:
         return draft
     problem = f"cannot deploy {request.name}: {problem}"
     if not request.is_dry or (leader_problem and is_manifest):
         raise ConfigError(problem)
-    return replace(draft, plan=replace(draft.plan, warnings=(problem, *draft.plan.warnings)))
+    return _with_warnings(draft, [problem])
 
 
-def _check_failover_modes(
-    request: DeployRequest, planned: PlannedRevision, draft: PreparedDeploy
-) -> str:
-    """Raise if the file's failover modes are refused; a dry run returns the reason instead."""
-    voters = failover_modes.count_voters(request, draft.before, planned.failover.inputs)
-    problem = failover_modes.find_problem(request, draft.impact_input.image_volumes, voters)
-    if problem and not request.is_dry:  # only this type of error is printed on several lines
-        raise ManifestError(f"cannot deploy {request.name}: {problem}")
-    return problem
-
-
-def _draft_with_data_check(
-    fleet: Fleet, request: DeployRequest, *, is_manifest: bool
-) -> tuple[PlannedRevision, PreparedDeploy, str]:
-    """Return the next revision, and the refusal if it leaves data without ``--leave-data``."""
-    planned, draft = _draft_revision(fleet, request)
-    separations = refusal.find_separations(fleet, request, planned, draft, is_manifest=is_manifest)
-    if not request.leaves_data:
-        return planned, draft, refusal.format_refusal(separations)
-    if any(each.node for each in separations):
-        planned, draft = _draft_revision(fleet, refusal.with_leave_data(request, separations))
-    warnings = (*refusal.format_consequences(separations), *draft.plan.warnings)
-    return planned, replace(draft, plan=replace(draft.plan, warnings=warnings)), ""
+def _with_warnings(draft: PreparedDeploy, warnings: Sequence[str]) -> PreparedDeploy:
+    return replace(draft, plan=replace(draft.plan, warnings=(*warnings, *draft.plan.warnings)))
 
 
 def _draft_revision(fleet: Fleet, request: DeployRequest) -> tuple[PlannedRevision, PreparedDeploy]:
@@ -190,9 +171,41 @@ def _draft_revision(fleet: Fleet, request: DeployRequest) -> tuple[PlannedRevisi
     return planned, repeated_jobs.add_warning(draft, planned, fleet.snapshot)
 
 
-def _mounts_other_volumes(draft: PreparedDeploy) -> bool:
+def _file_problem(
+    fleet: Fleet, request: DeployRequest, planned: PlannedRevision, draft: PreparedDeploy
+) -> str:
+    """Return why a file's credentials, name or failover modes are refused, or ""."""
+    replicas = (row for row in fleet.snapshot.replicas() if row.deployment == request.name)
+    problem = plaintext.find_problem(request, draft.secret_changes, replicas)
+    if not problem and request.has_implied_name:
+        problem = project_names.other_project_problem(draft.running, draft.deployment)
+    if problem or request.is_file_unchanged:
+        return problem
+    voters = failover_modes.count_voters(request, draft.before, planned.failover.inputs)
+    problem = failover_modes.find_problem(request, draft.impact_input.image_volumes, voters)
+    if problem and not request.is_dry:  # only this type of error is printed on several lines
+        raise ManifestError(f"cannot deploy {request.name}: {problem}")
+    return problem
+
+
+def _remount_problem(draft: PreparedDeploy, *, is_manifest: bool) -> str:
     before = volumes.all_named_volumes(draft.before.workloads if draft.before else ())
-    return before != volumes.all_named_volumes(draft.deployment.workloads)
+    if not is_manifest and before == volumes.all_named_volumes(draft.deployment.workloads):
+        return ""
+    inputs = replace(draft.impact_input, before=draft.running)
+    return remounts.separated_volume_problem(inputs, draft.plan.changes)
+
+
+def _outdated_site_problem(
+    planned: PlannedRevision, draft: PreparedDeploy, *, is_manifest: bool
+) -> str:
+    # An old device that has joined since the deploy must not block a stop, a move or an undo.
+    was_checked = not is_manifest and outdated_sites.needs_upgraded_sites(draft.before)
+    adds_hold = draft.before and draft.deployment.held_sites.keys() - draft.before.held_sites.keys()
+    if was_checked and not adds_hold:
+        return ""
+    hosts = set(planned.placement.places.values())
+    return outdated_sites.outdated_site_problem(draft.deployment, planned.scheduling.nodes, hosts)
 
 
 def _leader_edit_problem(fleet: Fleet, draft: PreparedDeploy) -> str:

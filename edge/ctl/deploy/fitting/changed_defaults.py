@@ -2,6 +2,7 @@
 
 A revision does not record which of its settings were defaults. A file is therefore unchanged if it
 equals the deployed revision once each new default is replaced by the one that was deployed.
+It then keeps the deployed defaults even if it needs a new revision, for example to end a `stop`.
 """
 
 from collections.abc import Callable, Iterable, Iterator

@@ -29,7 +29,7 @@ def find_problem(
     request: DeployRequest, changes: SecretChanges, replicas: Iterable[ReplicaRow]
 ) -> str:
     """Return why the credentials of a file cannot go into a new revision, or ""."""
-    if request.exposed:
+    if request.exposed and not request.is_file_unchanged:
         entries = toml.format_value(list(request.exposed))
         line = f"x-edge: {{ public: {entries} }}" if request.is_compose else f"public = {entries}"
         return (

@@ -85,6 +85,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The lookup that resolved the manifest's images, which can also read released ones."""
     has_implied_name: bool = False
     """Whether ``name`` is that of a Compose file or its folder."""
+    is_file_unchanged: bool = False
+    """Whether the file is the deployed one, so that its settings are not checked again."""
     leaves_data: bool = False
     """Whether replicas may start without their data."""
     is_as_written: bool = False

@@ -1,11 +1,14 @@
 """Decides whether a deploy changes anything."""
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from edge import control_labels
-from edge.ctl.deploy.revisions import finished_jobs, wave_resolution
+from edge.ctl.deploy.revisions import finished_jobs, held_sites, overrides, wave_resolution
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.placement import colocation
 
 
 def is_revision_unchanged(before: Deployment | None, after: Deployment) -> bool:
@@ -13,7 +16,8 @@ def is_revision_unchanged(before: Deployment | None, after: Deployment) -> bool:
     if before is None or not wave_resolution.same_rollout_settings(before.rollout, after.rollout):
         return False
     if before.workloads != after.workloads:
-        before = replace(before, workloads=tuple(map(_without_leave_data, before.workloads)))
+        workloads = map(control_labels.without_leave_data, before.workloads)
+        before = replace(before, workloads=tuple(workloads))
     old, new = (
         (finished_jobs.without_labels(e.workloads), e.together, e.scope, e.set, e.origins)
         for e in (before, after)
@@ -21,7 +25,15 @@ def is_revision_unchanged(before: Deployment | None, after: Deployment) -> bool:
     return old == new and (after.temporary or not before.temporary)
 
 
-def _without_leave_data(workload: Workload) -> Workload:
-    """Drop the record of ``--leave-data``, which no manifest has."""
-    keys = (e for e in workload.prefer if e.startswith(control_labels.LEAVE_DATA_LABEL_PREFIX))
-    return control_labels.without_labels(workload, *keys)
+def has_same_workloads(deployed: Deployment, request: colocation.Request) -> bool:
+    """Return whether a file's workloads are the deployed ones, apart from what commands changed.
+
+    Such commands are `scale`, `stop`, `move` and `rollout hold`.
+    """
+    old, new = (_as_written(each.workloads) for each in (deployed, request))
+    return old == new and deployed.together == request.together
+
+
+def _as_written(workloads: Sequence[Workload]) -> list[Workload]:
+    unmoved = map(control_labels.without_move_requests, held_sites.without_holds(workloads))
+    return list(map(overrides.without_overrides, unmoved))

@@ -37,8 +37,6 @@ def find_separations(
     is_manifest: bool,
 ) -> tuple[Separation, ...]:
     """Return the ways in which a new revision would start a replica without data that exists."""
-    if not draft.plan.is_new_version:
-        return ()
     before = planned.running or _deleted_revision(fleet, draft.impact_input)
     inputs = replace(draft.impact_input, before=before)
     inputs = replace(
@@ -50,11 +48,12 @@ def find_separations(
     # `move`, `reattach` and `promote` decide about the data of the replicas that they name.
     named = {workload_of(row.slot) for row in request.arriving}
     moved = other_devices.find_moved_replicas(change)
+    is_edited = is_manifest and not request.is_file_unchanged
     separations = (
         *(each for each in moved if each.workload not in named),
         *other_devices.find_distant_volumes(change),
         *other_mounts.find_unmounted_data(change),
-        *other_mounts.find_overlapping_updates(inputs, draft.plan.changes, is_manifest=is_manifest),
+        *other_mounts.find_overlapping_updates(inputs, draft.plan.changes, is_manifest=is_edited),
         *seed_plan.find_unfilled_volumes(draft.plan, inputs, request.local_folders),
     )
     return tuple(dict.fromkeys(separations))
