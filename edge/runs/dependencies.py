@@ -157,8 +157,14 @@ def count_dependencies(workloads: Mapping[str, Workload], name: str) -> int:
     return len(all_dependencies(workloads, name))
 
 
+def run_once_jobs(workloads: Iterable[Workload]) -> list[str]:
+    """Return the names of the jobs for which `is_run_once_job` holds."""
+    by_name = {each.name: each for each in workloads}
+    return [name for name in by_name if is_run_once_job(name, by_name)]
+
+
 def is_run_once_job(name: str, workloads: Mapping[str, Workload]) -> bool:
-    """Return whether a workload runs once per revision, by itself or as a workflow step."""
+    """Return whether a workload is a job without a trigger, or a later step of such a job."""
     if workloads[name].run is None:
         return False
     trigger = workloads[first_job_of_workflow(name, workloads)].run

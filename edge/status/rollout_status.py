@@ -2,11 +2,13 @@
 
 from collections.abc import Iterable
 
+from edge import control_labels
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.api.nodes import ReplicaRow
 from edge.conditions import BUSY_HOLD, COPIES_HOLD, UNVERIFIED_HARDWARE, WINDOW_HOLD
 from edge.documents import Deployment
 from edge.names import workload_of
+from edge.placement import slot_kinds
 from edge.runs import dependencies
 from edge.trust import evidence, rule_evidence
 from edge.util.text_utils import join_truncated
@@ -109,6 +111,16 @@ def needs_other_waves(newest: Deployment, status: RolloutRow | None) -> bool:
     if newest.rollout.waves_by != "site":
         return bool(pending) and len(faulty) == len(pending)
     return bool(pending) and {each.site for each in pending} == {each.site for each in faulty}
+
+
+def due_jobs(revision: Deployment) -> list[str]:
+    """Return the active run-once jobs for which no run of an earlier revision counts."""
+    jobs = (revision.workloads_by_name[e] for e in dependencies.run_once_jobs(revision.workloads))
+    return [
+        job.name
+        for job in filter(slot_kinds.is_active, jobs)
+        if control_labels.first_counted_run(job, revision.version) == revision.version
+    ]
 
 
 def failed_run_once_jobs(newest: Deployment, rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:

@@ -34,7 +34,7 @@ collect the last log lines.
 def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> RolloutView:
     """Derive the newest revision's rollout progress from the status of its replicas."""
     failing = {(each.slot, each.node): each for each in status.failures}
-    jobs = awaited_jobs(workloads)
+    jobs = dependencies.run_once_jobs(workloads)
     rows = [row for row in status.replicas if row.wanted]
     triggered = {each.name: each.run for each in workloads if each.run and each.name not in jobs}
     failed_runs = {row.slot for row in rows if _has_failed_run(row, triggered.get(row.workload))}
@@ -82,12 +82,6 @@ def _required_workloads(known: Mapping[str, Workload], name: str) -> set[str]:
     chain = {name, *dependencies.all_dependencies(known, name)} & known.keys()
     needs = (dependencies.parse_dependency(e) for each in chain for e in known[each].site_needs)
     return {each.workload for each in needs if each.outcome != "optional"}
-
-
-def awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
-    """Return the jobs whose completion a deploy waits for."""
-    known = {each.name: each for each in workloads}
-    return {name for name in known if dependencies.is_run_once_job(name, known)}
 
 
 def _has_failed_run(row: ReplicaRow, trigger: Run | None) -> bool:

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from edge import control_labels
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.deploy.revisions import finished_jobs
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import fanout, volumes
 from edge.ctl.rollout import current_revision, old_revisions
@@ -24,6 +23,7 @@ from edge.errors import EdgeError
 from edge.model import Workload
 from edge.model.replication import VERSIONS_FEATURE
 from edge.placement import slot_kinds
+from edge.status import rollout_status
 from edge.util.text_utils import join_truncated
 
 POLL_INTERVAL = 2.0
@@ -69,7 +69,7 @@ def describe_failure(
             yield f"  {health}"
             return
     if not affected:
-        jobs = join_truncated(finished_jobs.due_jobs(deployment))
+        jobs = join_truncated(rollout_status.due_jobs(deployment))
         repeated = f", but may have run job {jobs} again" if jobs else ""
         yield (
             f"note: revision {deployment.version} changed no workload that writes to a volume"

@@ -15,6 +15,7 @@ from edge.ctl.waiting.moves import FleetRows
 from edge.ctl.waiting.operation import Operation, Progress
 from edge.documents import Deployment, SiteStop, schemas
 from edge.names import matches_site
+from edge.runs import dependencies
 from edge.util.text_utils import join_truncated
 
 RUNNING_STATES = frozenset({"starting", "running", "stopping"})
@@ -181,7 +182,7 @@ class SiteStarted(_SiteStep, kw_only=True):
 
     def _is_idle_job(self, row: ReplicaRow) -> bool:
         """Return whether a replica is an idle job whose last run failed, perhaps long ago."""
-        is_awaited = row.workload in all_at_once.awaited_jobs(self.deployment.workloads)
+        is_awaited = row.workload in dependencies.run_once_jobs(self.deployment.workloads)
         return row.job is not None and not is_awaited and row.state == "failed"
 
     def _has_failed(self, row: ReplicaRow) -> bool:

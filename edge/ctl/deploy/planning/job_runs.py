@@ -11,6 +11,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.rollout import old_revisions
 from edge.documents import Deployment
 from edge.placement import slot_kinds
+from edge.runs import dependencies
 
 
 def keep_finished_jobs(
@@ -25,7 +26,7 @@ def keep_finished_jobs(
     ``older`` has the revisions that some replicas run instead of ``running``.
     """
     old = request.based_on or running
-    if old is None or request.repeats_jobs or not finished_jobs.run_once_jobs(new):
+    if old is None or request.repeats_jobs or not dependencies.run_once_jobs(new.workloads):
         return replace(new, workloads=finished_jobs.without_labels(new.workloads))
     rows = [row for row in fleet.snapshot.replicas() if row.deployment == new.name]
     lagging = {row.site: each for each in older for row in rows if row.revision == each.version}
@@ -40,7 +41,7 @@ def _with_runs_before_stop(fleet: Fleet, revision: Deployment) -> Deployment:
     workloads = dict(revision.workloads_by_name)
     stopped = {
         name
-        for name in finished_jobs.run_once_jobs(revision)
+        for name in dependencies.run_once_jobs(revision.workloads)
         if not slot_kinds.is_active(workloads[name])
         and control_labels.first_counted_run(workloads[name], revision.version) == revision.version
     }
@@ -48,7 +49,7 @@ def _with_runs_before_stop(fleet: Fleet, revision: Deployment) -> Deployment:
         return revision
     history = old_revisions.fetch_history(fleet, revision.name, fleet.hub.revisions(revision.name))
     for earlier in (each for each in history if each.version < revision.version):
-        stopped.intersection_update(finished_jobs.run_once_jobs(earlier))
+        stopped.intersection_update(dependencies.run_once_jobs(earlier.workloads))
         if not finished_jobs.has_same_programs(earlier, revision):
             break
         for name in sorted(stopped):

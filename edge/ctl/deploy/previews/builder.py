@@ -31,7 +31,7 @@ from edge.ctl.deploy.previews.plan import (
     without_compose_defaults,
 )
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import finished_jobs, held_sites, overrides, wave_resolution
+from edge.ctl.deploy.revisions import held_sites, overrides, wave_resolution
 from edge.ctl.failover import prediction
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -39,6 +39,7 @@ from edge.ctl.secrets import targets
 from edge.documents import Deployment, SiteNetwork
 from edge.model import Workload
 from edge.names import workload_of
+from edge.status import rollout_status
 from edge.status.revision_diff import diff_revisions
 
 
@@ -85,8 +86,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     unpublished = lan_clients.find_unpublished(before, deployment, fleet.snapshot.replicas)
     movable = (*planned.failover.movable_lan_workloads, *unpublished)
     plan = _add_client_advice(fleet, request, plan, movable)
-    places = planned.placement.places
-    plan = wifi_links.add_wifi_warning(plan, deployment, places, fleet.snapshot.nodes())
+    plan = wifi_links.add_wifi_warning(plan, deployment, planned.placement.places, rows.nodes)
     plan = replace(plan, known_notes=_known_notes(fleet, request, planned, data_input))
     return PreparedDeploy(
         deployment=deployment,
@@ -108,7 +108,7 @@ def _repeated_job_notes(planned: PlannedRevision) -> list[str]:
     if planned.running is None or planned.deployment is planned.before:
         return []
     known = planned.running.workloads_by_name
-    due = finished_jobs.due_jobs(planned.deployment)
+    due = rollout_status.due_jobs(planned.deployment)
     return [f"job {name} runs again" for name in due if name in known]
 
 

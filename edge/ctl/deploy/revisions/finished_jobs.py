@@ -13,27 +13,11 @@ from edge import control_labels
 from edge.ctl.deploy.revisions import held_sites, overrides
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.placement import slot_kinds
 from edge.rollout import replacement
 from edge.runs import dependencies
 
 SITE_EXCEPTIONS_MAX = 16
 """The most sites with a label of their own; a workload has at most 64 labels."""
-
-
-def run_once_jobs(revision: Deployment) -> list[str]:
-    workloads = revision.workloads_by_name
-    return [name for name in workloads if dependencies.is_run_once_job(name, workloads)]
-
-
-def due_jobs(revision: Deployment) -> list[str]:
-    """Return the active run-once jobs for which no run of an earlier revision counts."""
-    jobs = (revision.workloads_by_name[name] for name in run_once_jobs(revision))
-    return [
-        job.name
-        for job in filter(slot_kinds.is_active, jobs)
-        if control_labels.first_counted_run(job, revision.version) == revision.version
-    ]
 
 
 def without_labels(workloads: Iterable[Workload]) -> tuple[Workload, ...]:
@@ -49,7 +33,7 @@ def with_labels(
     ``old_by_site`` has the revision that a site runs, if that may be another one. A hold gives a
     site its own programs, so a job with ``every`` is decided separately for such a site.
     """
-    jobs = run_once_jobs(new)
+    jobs = dependencies.run_once_jobs(new.workloads)
     labelled = {each.name: each for each in without_labels(new.workloads)}
     common = _first_revisions(old, new, "")
     sites = {*old.held_sites, *new.held_sites}
@@ -70,9 +54,9 @@ def with_labels(
 
 def _first_revisions(old: Deployment, new: Deployment, site: str) -> dict[str, int]:
     """Return, for each run-once job of ``new``, the first revision whose run counts at a site."""
-    firsts = dict.fromkeys(run_once_jobs(new), new.version)
+    firsts = dict.fromkeys(dependencies.run_once_jobs(new.workloads), new.version)
     if has_same_programs(old, new, site):
-        for name in firsts.keys() & run_once_jobs(old):
+        for name in firsts.keys() & dependencies.run_once_jobs(old.workloads):
             job = old.workloads_by_name[name]
             firsts[name] = control_labels.first_counted_run(job, old.version, site)
     return firsts
@@ -105,6 +89,6 @@ def _programs(revision: Deployment, site: str) -> dict[str, Workload]:
 
 
 def _workflow_steps(revision: Deployment) -> set[tuple[str, dependencies.Dependency]]:
-    jobs = run_once_jobs(revision)
+    jobs = dependencies.run_once_jobs(revision.workloads)
     workloads = revision.workloads_by_name
     return {(e, need) for e in jobs for need in dependencies.job_dependencies(workloads[e], jobs)}
