@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from edge.api.hub import HubStorage
 from edge.ctl import health_rows, main
+from edge.ctl.deploy.fitting import failover_modes
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import credentials, trust_store
 from edge.ctl.home.contexts import Context
@@ -222,6 +223,17 @@ def workstation(simulation: Simulation, on_accepted: Callable[[Document], None])
         store = trust_store.load(key.folder, context.fleet, context.anchor)
         store.verify_and_store_document(fleet.signed_trust_document(), simulation.hub.now)
         store.save()
+        yield
+
+
+@contextmanager
+def old_failover_modes() -> Iterator[None]:
+    """Make `edgectl` sign as release 0.6.0 does: ``available`` by default, and any written mode."""
+    with (
+        patch.object(failover_modes, "with_default_modes", lambda request, _: request),
+        patch.object(failover_modes, "count_voters", lambda *_: {}),
+        patch.object(failover_modes, "find_problem", lambda *_: ""),
+    ):
         yield
 
 

@@ -68,6 +68,8 @@ class Script(_Line, frozen=True, kw_only=True):
     roles: dict[str, str]
     """The label ``role`` of each device."""
     ends_with_power_cut: bool = True
+    has_old_modes: bool = False
+    """Whether `edgectl` signs failover modes as release 0.6.0 does, whatever the data."""
     steps: tuple[Step, ...] = ()
 
 
