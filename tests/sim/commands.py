@@ -18,6 +18,7 @@ REPLICATED = SERVICE | {
     "volumes": ["data:/data"],
     "replicate": {"every": "10s", "failover_after": "5s"},
 }
+AVAILABLE = {"failover": "available"}
 CRASH = {"env": {"SIM_FAULT": "crash"}}
 ROLLOUT = {"healthy_for": "3s"}
 DATA = SERVICE | {"volumes": ["data:/data"], "failover": "none"}

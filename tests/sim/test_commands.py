@@ -14,7 +14,16 @@ from edge.sim.results import runner
 from edge.sim.simulation import Simulation
 from tests.sim import commands
 from tests.sim.combined import diagnosis
-from tests.sim.commands import CRASH, REPLICATED, ROLLOUT, SERVICE, deploy, run, run_later
+from tests.sim.commands import (
+    AVAILABLE,
+    CRASH,
+    REPLICATED,
+    ROLLOUT,
+    SERVICE,
+    deploy,
+    run,
+    run_later,
+)
 
 world = commands.world
 pytestmark = pytest.mark.long
@@ -221,7 +230,8 @@ def test_replication_continues_after_many_failovers(world) -> None:
 def test_group_moves_with_its_replicated_job_if_a_drain_may_leave_data(world) -> None:
     volume = {"volumes": ["data:/data"]}
     job = {"image": SERVICE["image"], "run": {}, "replicate": {"every": "10s"}} | volume
-    assert deploy(world, {"db": SERVICE | volume, "seed": job}, together=True) == ExitCode.OK
+    db = SERVICE | AVAILABLE | volume
+    assert deploy(world, {"db": db, "seed": job}, together=True) == ExitCode.OK
     owner = world.container_runs[0].node
     assert run(world, f"node drain {owner} --leave-data --wait --timeout 60s") == ExitCode.OK
     assert not runner.check_safety(world)
@@ -282,7 +292,7 @@ def test_replica_without_failover_needs_no_lease_until_it_is_updated_to_strict(w
 
 def test_job_leaves_a_new_replicated_volume_to_its_unscheduled_service(world) -> None:
     volume = {"volumes": ["data:/data"]}
-    db = SERVICE | volume | {"replicate": {"every": "10s"}, "require": {"role": "db"}}
+    db = SERVICE | AVAILABLE | volume | {"replicate": {"every": "10s"}, "require": {"role": "db"}}
     job = {"image": SERVICE["image"], "run": {"at": "* * * * *"}} | volume
     assert deploy(world, {"db": db, "report": job}) != ExitCode.OK
     assert run(world, "deploy shop.toml --yes --allow-unplaced --timeout 60s") == ExitCode.OK
@@ -301,7 +311,7 @@ def test_failure_is_reported_while_an_operator_has_paused_the_rollout(world) -> 
 
 def test_added_job_does_not_start_empty_if_the_data_moves_before_the_update(world) -> None:
     volume = {"volumes": ["data:/data"]}
-    db = SERVICE | volume | {"replicate": {"every": "10s"}}
+    db = SERVICE | AVAILABLE | volume | {"replicate": {"every": "10s"}}
     job = {"image": SERVICE["image"], "run": {"at": "* * * * *"}} | volume
     assert deploy(world, {"db": db}) == ExitCode.OK
     owner = world.run(30).container_runs[0].node
@@ -362,7 +372,7 @@ def test_duplicate_at_another_site_is_reported_until_a_new_revision_removes_it(w
 def test_move_fails_if_the_source_returns_with_diverged_data(world) -> None:
     replicated = {"volumes": ["data:/data"], "replicate": {"every": "10s", "failover_after": "0s"}}
     assert run(world, "node cordon n3") == ExitCode.OK
-    assert deploy(world, {"db": SERVICE | replicated}) == ExitCode.OK
+    assert deploy(world, {"db": SERVICE | AVAILABLE | replicated}) == ExitCode.OK
     source = world.run(35).nodes["n1"]
     source.cut_power()
     world.kernel.after(2.0, source.boot)
@@ -424,7 +434,7 @@ def test_drain_of_an_online_device_leaves_no_label(world) -> None:
 
 def test_new_volume_is_created_although_replicas_without_volumes_have_moved(world) -> None:
     api = SERVICE | {"replicas": 3}
-    db = SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
+    db = SERVICE | AVAILABLE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
     assert deploy(world, {"api": api}) == ExitCode.OK
     assert run(world, "delete shop --yes") == ExitCode.OK
     assert deploy(world, {"api": api, "db": db}, together=True) == ExitCode.OK
@@ -569,6 +579,7 @@ def test_volume_is_not_left_behind_while_its_rename_awaits_its_wave(world) -> No
 @pytest.mark.parametrize("cause", ["boot", "update"])
 def test_drain_waits_for_a_starting_replica_only_in_an_update(world, cause) -> None:
     db = REPLICATED | {
+        "failover": "available",
         "health": SERVICE["health"] | {"start_period": "10m"},
         "replicate": {"every": "10s", "failover_after": "1h"},
     }

@@ -100,8 +100,9 @@ def test_the_replica_of_a_device_continues_on_its_volume(world, old, new, togeth
 def test_a_label_that_excludes_the_data_is_reported(world, old, together):
     deploy_on_n3(world, PINNED | old, together=together)
     assert run(world, "node label n1 role=other") == ExitCode.OK
-    deploy_db(world, DB | {"every": "role=other"}, together=together)
+    assert deploy_db(world, DB | {"every": "role=other"}, together=together) == ExitCode.FAILURE
     assert any("n3" in line and "data" in line for line in last_output(world).splitlines())
+    run(world, "deploy shop.toml --yes --leave-data --timeout 60s")
     assert run(world.run_for(200), "status") == ExitCode.FAILURE
     assert "shop/data@n3" in last_output(world)
     assert run(world, "node label n3 role=other") == ExitCode.OK

@@ -8,7 +8,7 @@ from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
 from tests.sim import north_and_south
-from tests.sim.combined import diagnosis, scenario, script
+from tests.sim.combined import diagnosis, edgectl, scenario, script
 from tests.sim.commands import CRASH, SERVICE, run
 from tests.sim.north_and_south import APP, PER_SITE, ROLLOUT, deploy, device_of, disconnect, runs
 
@@ -20,6 +20,7 @@ ON_FIRST = SERVICE | {"require": {"role": "db"}}
 
 @pytest.mark.parametrize("shared", [{}, {"volumes": ["data:/data"], "failover": "available"}])
 @pytest.mark.parametrize("world", [{"north": 2}], indirect=True)
+@edgectl.old_failover_modes()
 def test_updated_device_takes_over_a_removed_replica_at_most_once(world, shared) -> None:
     old = SERVICE | {"prefer": {"role": "app"}} | shared
     assert deploy(world, {"old": old}, {}) == ExitCode.OK

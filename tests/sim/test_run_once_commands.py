@@ -105,14 +105,14 @@ def test_a_compose_file_that_changes_only_a_secret_names_its_job(world) -> None:
         assert advised_commands(output) == expected
 
 
-def test_undo_after_a_rollback_names_the_job_that_it_repeats(world) -> None:
+def test_undo_after_a_rollback_repeats_no_job_and_announces_none(world) -> None:
     settings = {"together": True, "rollout": ROLLOUT}
     assert deploy(world, {"render": JOB, "web": WEB}, **settings) == ExitCode.OK
     assert deploy(world, {"render": JOB, "web": WEB | CRASH}, **settings) != ExitCode.OK
     output = output_of(world, "rollout undo shop --yes --timeout 60s")
-    (note,) = (line for line in output.splitlines() if "running revision 1" in line)
-    assert "render" in note
-    assert any(each.attempt and each.version == 3 for each in world.container_runs)
+    assert "running revision 1" in output
+    assert "render" not in output
+    assert [each.version for each in world.run_for(30).container_runs if each.attempt] == [1, 2]
 
 
 @pytest.mark.parametrize("job", ["fetch", "render"])

@@ -301,12 +301,16 @@ def test_scale_stop_start_and_a_new_deployment_of_the_same_name(world) -> None:
         assert run(world, f"scale shop/web {count} --yes --timeout 200s") == ExitCode.OK
         assert len(serving(world.run_for(15))["web"]) == count
     assert run(world, "stop shop/db --yes --timeout 200s") != ExitCode.OK
-    for end, begin in (("stop shop", "start shop"), ("delete shop", "deploy shop.toml")):
+    for end, begin, names in (
+        ("stop shop", "start shop", ("db", "web", "till")),
+        ("delete shop", "deploy shop.toml", ORDER),
+    ):
         assert run(world, f"{end} --yes --timeout 200s") == ExitCode.OK
         assert not serving(world.run_for(15))
         since = world.kernel.now
         assert run(world, f"{begin} --yes --timeout 200s") == ExitCode.OK
-        assert_order(world, since)
+        assert_order(world, since, names)
+        assert bool(runs(world, "migrate", since)) == ("migrate" in names)
 
 
 def test_secret_rotation_and_drain_repeat_no_migration(world) -> None:

@@ -9,6 +9,7 @@ from edge.names import workload_of
 from edge.sim import network
 from edge.sim.device.runtime import ContainerRun
 from tests.sim import north_and_south
+from tests.sim.combined import edgectl
 from tests.sim.commands import run
 from tests.sim.north_and_south import NORTH, PER_SITE, deploy, disconnect, run_until, runs
 
@@ -114,6 +115,7 @@ def test_data_of_a_superseded_revision_fails_over_without_the_hub(world) -> None
     assert rows <= set(standby.storage.volumes["shop", "data"].files.rows)
 
 
+@edgectl.old_failover_modes()
 def test_removed_workload_stops_when_an_existing_one_takes_its_volume(world) -> None:
     assert run(world, "node label n5 role=db") == ExitCode.OK
     plain = STRICT | {"require": {"role": "db"}}
