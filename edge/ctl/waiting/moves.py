@@ -88,6 +88,7 @@ class MoveTracker(Struct, kw_only=True):
         self.moving.update(slot for each in originals for slot in each.slots if slot in assigned)
         failures = self._failures(reported, self.moving | remaining)
         failures |= self._sick_sources(nodes, replicas)
+        failures |= self._lost_targets(replicas)
         staying = {
             slot: why
             for slot, why in self.staying.items()
@@ -167,6 +168,19 @@ class MoveTracker(Struct, kw_only=True):
             row.slot: f"{row.node} is sick: {sick[row.node].trouble}"
             for row in replicas
             if row.node in sick and row.wanted and row.slot in self.moving
+        }
+
+    def _lost_targets(self, replicas: Sequence[ReplicaRow]) -> dict[str, str]:
+        """Return an error for each replica that reached the target, and has failed over from it."""
+        if not self.requests:  # only the request distinguishes this move from an old failover
+            return {}
+        request = min(self.requests.values())
+        arrived = (e for e in replicas if e.node == self.target and e.slot in self.moving)
+        terms = {e.slot: e.term for e in arrived if e.state == "unknown" and e.revision >= request}
+        return {
+            row.slot: f"{self.target} has failed, and {row.slot} runs on {row.node} instead"
+            for row in replicas
+            if row.slot in terms and row.term > terms[row.slot] and row.healthy
         }
 
     def _arrived(self, replicas: Iterable[ReplicaRow]) -> set[str]:

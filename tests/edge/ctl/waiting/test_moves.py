@@ -211,3 +211,10 @@ def test_a_drain_awaits_a_late_replica_unless_the_device_is_in_use_again(new, st
         assert operation.progress(rows, 1.0).state == "running"
     rows = FleetRows(replicas=[row(DB, "n2"), *new], nodes=[node("n1", node_version=6)])
     assert operation.progress(rows, 2.0).state == state
+
+
+@pytest.mark.parametrize(("term", "has_failed"), [(1, False), (3, True)])
+def test_a_move_fails_once_the_replica_has_failed_over_from_its_target(term, has_failed):
+    lost = replace(row(DB, "n2", healthy=False), state="unknown", revision=5, term=2)
+    progress = drain(target="n2").review([], [lost, replace(row(DB), term=term)], 0)
+    assert progress.is_finished == (DB in progress.problems) == has_failed
