@@ -80,7 +80,8 @@ def _waiting_replicas(inputs: ImpactInput, changes: Collection[ReplicaChange]) -
         unavailable = f"{replica} has its data on {name}, which is unavailable"
         if name == change.node and name in inputs.unavailable:
             effect = "waits for that device"
-            if is_replicated and workload.failover != "none" and not workload.every:
+            can_move = workload.failover != "none" and not slot_kinds.is_per_device(workload)
+            if is_replicated and can_move:
                 effect = "may fail over to a copy, which lacks the latest writes"
             yield f"{unavailable}, so it {effect}"
         elif name != change.node and is_replicated and name in inputs.unavailable:

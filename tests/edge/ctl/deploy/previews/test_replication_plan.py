@@ -192,3 +192,15 @@ def test_an_update_without_an_online_standby_warns_in_advance(standbys, warnings
     inputs = ImpactInput(before=before, after=new, nodes=nodes, unavailable=frozenset({"n2"}))
     result = plan.make_deploy_plan(before, new, placement.assign([new], [primary], {}), {})
     assert len(replication_plan.add_replication(result, inputs, nodes, {}).warnings) == warnings
+
+
+@pytest.mark.parametrize(("every", "slot"), [("", DB), ("site", "notes/db~home")])
+def test_a_start_on_an_unavailable_device_predicts_the_failover(every, slot):
+    workload = replicated(every=every, replicas=0 if every else 1)
+    new = builders.deployment("notes", 2, workloads=(workload,))
+    stored = VolumeStatus(deployment="notes", volume="data", slot=slot)
+    nodes = (replace(NODES[0], volumes=(stored,)),)
+    inputs = ImpactInput(before=None, after=new, nodes={"n1": nodes[0]}, unavailable={"n1"})
+    result = plan.make_deploy_plan(None, new, placement.assign([new], nodes, {}), {})
+    (warning,) = data_warnings.add_data_warnings(result, inputs).warnings
+    assert "fail over" in warning
