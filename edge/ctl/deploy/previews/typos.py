@@ -1,18 +1,21 @@
-"""Warns if a container port or mount path changes, although the program that uses it does not."""
+"""Finds a container port or mount path that changes, although its program does not."""
 
 from collections.abc import Collection, Iterator
 
 from edge.ctl.deploy.previews.impact import ImpactInput
-from edge.model import Workload
+from edge.model import Volume, Workload
 from edge.services import egress
 
 
 def find_likely_typos(inputs: ImpactInput) -> Iterator[str]:
     for new in inputs.after.workloads:
         old = inputs.old_workloads.get(new.name)
-        if old and old.image == new.image and _configuration(old) == _configuration(new):
+        if old and _is_same_program(old, new):
             yield from _changed_ports(old, new)
-            yield from _changed_paths(old, new, inputs.old_image_volumes.get(new.name, ()))
+
+
+def _is_same_program(old: Workload, new: Workload) -> bool:
+    return old.image == new.image and _configuration(old) == _configuration(new)
 
 
 def _configuration(workload: Workload) -> tuple[object, ...]:
@@ -43,19 +46,11 @@ def _changed_ports(old: Workload, new: Workload) -> Iterator[str]:
         )
 
 
-def _changed_paths(old: Workload, new: Workload, image_paths: Collection[str]) -> Iterator[str]:
-    """Warn if a writable volume moves to a path that neither the image nor the settings name."""
-    targets = {volume.source: volume.target for volume in new.volumes}
-    for volume in old.volumes:
-        target = targets.get(volume.source)
-        is_mounted = any(
-            f"{volume.target}/".startswith(f"{e.target.rstrip('/')}/") for e in new.volumes
-        )
-        if target is None or is_mounted or volume.read_only:
-            continue
-        if target not in image_paths and target not in repr(_configuration(new)):
-            yield (
-                f"{new.name}: volume {volume.source} moves from {volume.target} to {target}, but"
-                f" the image and its settings are unchanged; if the program uses {volume.target},"
-                " it starts without its data"
-            )
+def is_misplaced(old: Workload, new: Workload, mount: Volume, image_paths: Collection[str]) -> bool:
+    """Return whether a writable mount of ``old`` moves to a path that its program cannot know."""
+    if mount.read_only or not _is_same_program(old, new):
+        return False
+    if any(f"{mount.target}/".startswith(f"{e.target.rstrip('/')}/") for e in new.volumes):
+        return False
+    targets = (each.target for each in new.volumes if each.source == mount.source)
+    return not any(each in image_paths or each in repr(_configuration(new)) for each in targets)

@@ -84,6 +84,7 @@ EDITS = {
     "every": (f'{DATA}every = "at=two"\n', "db"),
     "volume": ('volumes = ["other:/data"]\n', "db"),
     "volume-and-rename": ('volumes = ["other:/data"]\n', "pg"),
+    "path": ('volumes = ["data:/dta"]\n', "db"),
     "no-volume": ("", "db"),
     "host-folder": ('volumes = ["/srv/db:/data"]\n', "db"),
 }
@@ -123,7 +124,7 @@ def test_a_deleted_deployment_keeps_its_claim(site, edit):
         (f'{DATA}every = "site"\n', "db"),
         (f"{DATA}replicas = 2\n", "db"),
         (f'{DATA}require = {{ at = "one" }}\n', "db"),
-        ('volumes = ["data:/elsewhere", "logs:/logs"]\n', "db"),
+        ('volumes = ["data:/elsewhere", "logs:/logs"]\nenv = { DIR = "/elsewhere" }\n', "db"),
         (f'volumes = ["data:/data:cache"]\n{ON_N2}', "db"),
     ],
 )

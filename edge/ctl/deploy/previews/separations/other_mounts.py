@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from edge import control_labels, image_volumes
 from edge.ctl.deploy.fitting import kept_volumes
+from edge.ctl.deploy.previews import typos
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange, Separation
 from edge.ctl.deploy.previews.separations.stored_data import DataChange, DataOwner
@@ -58,7 +59,10 @@ def _loses_mount(
     if other is None and image_volumes.is_named_for(mount.source, slot, mount.target):
         return False  # the device mounts it by itself again
     if any(each.source == mount.source for each in new.volumes):
-        return is_anonymous and not control_labels.is_cache(new, mount.source)
+        old = owner.workload
+        paths = inputs.old_image_volumes.get(workload_of(owner.slot), ())
+        is_misplaced = old is not None and typos.is_misplaced(old, new, mount, paths)
+        return (is_anonymous or is_misplaced) and not control_labels.is_cache(new, mount.source)
     if other is not None:
         is_host_folder = mount.source.startswith("/") and other.source.startswith("/")
         return not (is_host_folder or _is_filled(owner, other))

@@ -24,10 +24,20 @@ def warnings(old, new):
     return list(typos.find_likely_typos(ImpactInput(before=before, after=after, nodes={})))
 
 
-@pytest.mark.parametrize("typo", [BAD_PORT, BAD_PATH])
-def test_warns_of_a_typo_once_and_not_of_its_correction(typo):
-    assert len(warnings(GOOD, typo)) == 1
-    assert warnings(typo, typo) == warnings(typo, GOOD) == []
+def is_misplaced(old, new):
+    return typos.is_misplaced(old, new, old.volumes[0], ())
+
+
+def test_warns_of_a_typo_once_and_not_of_its_correction():
+    assert len(warnings(GOOD, BAD_PORT)) == 1
+    assert warnings(BAD_PORT, BAD_PORT) == warnings(BAD_PORT, GOOD) == []
+
+
+def test_a_volume_is_misplaced_only_where_its_program_cannot_find_it():
+    assert is_misplaced(GOOD, BAD_PATH)
+    assert not is_misplaced(BAD_PATH, BAD_PATH)
+    assert not is_misplaced(BAD_PATH, GOOD)
+    assert not is_misplaced(GOOD, replace(BAD_PATH, command=("serve",)))
 
 
 @pytest.mark.parametrize(
@@ -37,7 +47,6 @@ def test_warns_of_a_typo_once_and_not_of_its_correction(typo):
         replace(GOOD, ports=(Port(host=9090, container=80),)),
         replace(GOOD, ports=(*GOOD.ports, Port(host=443, container=443))),
         replace(BAD_PORT, health=Health(tcp=":8080")),
-        replace(BAD_PATH, command=("serve",)),
     ],
 )
 def test_accepts_a_plausible_edit(edited):
