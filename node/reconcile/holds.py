@@ -11,7 +11,7 @@ from msgspec import Struct, field
 from edge import conditions
 from edge.documents import Deployment
 from edge.model import Condition, ReplicaState, ReplicaStatus
-from edge.runs.dependencies import is_port_wanted_by_dependency
+from edge.runs.dependencies import all_dependencies, is_port_wanted_by_dependency
 from node.containers.container_spec import HostSettings, spec_digest
 from node.containers.replica import Container, Hold, HoldEffect, Replica
 from node.desired import active_hours
@@ -123,6 +123,51 @@ def _order_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
         yield Hold("volume", "blocks start", f"waiting for {slot} to stop")
     if update := inputs.held_updates.get(replica.slot):
         yield update.hold
+    if needed := _departing_dependency(replica, inputs):
+        yield Hold("needs", "stops", f"stopped until the replacement of {needed} is ready")
+
+
+def _departing_dependency(replica: Replica, inputs: HoldInput) -> str:
+    """Return a local dependency that is being replaced together with a service, or "".
+
+    The service stops first, because its old container may be unable to use the successor, which
+    can have another name or password. `node.reconcile.stop_order` makes the dependency wait.
+    """
+    workload = replica.workload
+    if workload.run or not (workload.needs or workload.site_needs):
+        return ""
+    if update := inputs.held_updates.get(replica.slot):
+        if update.hold.code != "needs":
+            return ""
+        return removed_workloads.removed_dependency(
+            replica, update.place.version, inputs.replicas, inputs.revisions
+        )
+    if not _outdated_container(replica, inputs):
+        return ""
+    siblings = [each for each in inputs.replicas if each.deployment == replica.deployment]
+    needed = all_dependencies({e.workload.name: e.workload for e in siblings}, workload.name)
+    replaced = (e for e in siblings if e.workload.name in needed and _is_stopping_first(e, inputs))
+    return next((each.workload.name for each in replaced), "")
+
+
+def _outdated_container(replica: Replica, inputs: HoldInput) -> Container | None:
+    """Return a replica's live container if it must be replaced, and has no live successor yet."""
+    alive = [each for each in inputs.containers if each.slot == replica.slot and each.is_alive]
+    if not alive or replica.waits_for:
+        return None
+    spec = spec_digest(replica, inputs.host)
+    return None if any(each.spec == spec for each in alive) else alive[0]
+
+
+def _is_stopping_first(replica: Replica, inputs: HoldInput) -> bool:
+    """Return whether a service's container is about to stop before its successor starts."""
+    status = inputs.statuses.get(replica.slot)
+    if replica.workload.run or status is None or status.state not in {"running", "starting"}:
+        return False
+    if replica.starts_first or (old := _outdated_container(replica, inputs)) is None:
+        return False
+    # In a rollback, the start order keeps the dependant running until the dependency is back.
+    return old.version <= replica.version
 
 
 def _awaited_at_site(replica: Replica, inputs: HoldInput) -> str:

@@ -2,7 +2,8 @@
 
 It applies to every stop that leaves a replica without a container, whatever the cause: a deletion,
 a move, operating hours or a shutdown. Only the dependants that stop too are awaited, on this device
-and on the others of the site. `dependencies.stop_waits` limits the wait for each.
+and on the others of the site. `dependencies.stop_waits` limits the wait for each. A container that
+is replaced waits for the dependants that `node.reconcile.holds` stops for that reason.
 
 The replica keeps its connections and its lease meanwhile. It does not wait if its lease has
 expired, if it fills the disk, or if it has lost its leadership.
@@ -62,11 +63,17 @@ class StopOrder(Struct):
         ending.update(each.slot for containers in stopped.values() for each in containers)
         delayed: dict[str, list[Container]] = {}
         reasons: dict[str, str] = {}
+        held = {each.slot for each in inputs.replicas.values() if _stops_for_dependency(each)}
         for key, since in self._since.items():
             container = stopped[key][0]
-            if not _may_wait(inputs.replicas.get(key), container, inputs):
+            replica = inputs.replicas.get(key)
+            if not _may_wait(replica, container, inputs):
                 continue
-            if name := next(_awaited_dependants(container, ending, now - since, inputs), ""):
+            if replica and not replica.hold("stops"):
+                awaited = _held_dependants(container, held, now - since, inputs)
+            else:
+                awaited = _awaited_dependants(container, ending, now - since, inputs)
+            if name := next(awaited, ""):
                 delayed[key] = stopped[key]
                 reasons[container.slot] = f"waiting for {name} to stop"
         self.waiting = frozenset(reasons)
@@ -89,7 +96,7 @@ def _stopped_containers(chain: ActionChain, inputs: StopOrderInput) -> list[Cont
 
 
 def _may_wait(replica: Replica | None, container: Container, inputs: StopOrderInput) -> bool:
-    """Return whether a stop is planned, and is neither urgent nor part of a restart or update."""
+    """Return whether a stop can wait, because it is not urgent."""
     revision = inputs.observed.revisions.get(container.id)
     workload = revision.workloads_by_name.get(container.workload) if revision else None
     if workload is None or (workload.failover == "strict" and container.slot not in inputs.leased):
@@ -97,7 +104,23 @@ def _may_wait(replica: Replica | None, container: Container, inputs: StopOrderIn
     if replica is None:
         return True
     codes = {each.code for each in replica.holds if each.effect == "stops"}
-    return bool(codes) and codes.isdisjoint(URGENT_HOLDS)
+    return codes.isdisjoint(URGENT_HOLDS)
+
+
+def _stops_for_dependency(replica: Replica) -> bool:
+    return any(each.code == "needs" and each.effect == "stops" for each in replica.holds)
+
+
+def _held_dependants(
+    container: Container, held: Collection[str], waited: float, inputs: StopOrderInput
+) -> Iterator[str]:
+    """Yield the workloads that need a container, and that are stopping for its replacement."""
+    revision = inputs.observed.revisions[container.id]
+    limits = dependencies.stop_waits(revision.workloads_by_name, container.workload)
+    for each in inputs.observed.containers:
+        is_stopping = each.deployment == revision.name and each.slot in held and each.is_alive
+        if is_stopping and waited < limits.get(each.workload, 0.0):
+            yield each.workload
 
 
 def _awaited_dependants(

@@ -1,6 +1,7 @@
 """Dependants stop before what they need, with the real commands in a simulated site."""
 
 from itertools import pairwise
+from pathlib import Path
 
 import pytest
 
@@ -14,7 +15,7 @@ from tests.sim.north_and_south import deploy, device_of, run_until, runs
 
 world = north_and_south.world
 CHAIN = ("till", "web", "db")
-STOP_SECONDS = {"till": 9.0, "web": 6.0, "db": 1.0}
+STOP_SECONDS = {"till": 9.0, "web": 6.0, "db": 1.0, "store": 1.0}
 """Together, the dependants take longer than the lease of a ``strict`` replica."""
 DATA = {"volumes": ["data:/data"]}
 REPLICATED = DATA | {"replicate": {"every": "10s"}}
@@ -57,14 +58,17 @@ def signals(world, monkeypatch) -> dict[tuple[str, str], float]:
     return received
 
 
-def deploy_chain(world, shape: str, **common) -> None:
-    db, dependant, settings = SHAPES[shape]
-    workloads = {
-        "db": SERVICE | db | common,
-        "web": SERVICE | dependant | common | {"needs": ["db"]},
+def build_chain(shape: str, database: str = "db", **common) -> dict[str, dict]:
+    db, dependant, _ = SHAPES[shape]
+    return {
+        database: SERVICE | db | common,
+        "web": SERVICE | dependant | common | {"needs": [database]},
         "till": SERVICE | dependant | common | {"needs": ["web"]},
     }
-    assert deploy(world, workloads, settings) == 0
+
+
+def deploy_chain(world, shape: str, **common) -> None:
+    assert deploy(world, build_chain(shape, **common), SHAPES[shape][2]) == 0
     if shape == "beside":  # no group, but on one device
         assert run(world, "node label n2 role=db") == 0
     world.run_for(30)
@@ -74,7 +78,8 @@ def assert_order(world, signals, node: str = "") -> None:
     """Check that each workload got its signal soon after its dependants had ended."""
     run_until(world, lambda: any(name == "db" and node in {"", at} for name, at in signals))
     for dependant, needed in pairwise(CHAIN):
-        stopped = (e for e in runs(world, dependant) if (dependant, e.node) in signals)
+        started = runs(world, dependant)
+        stopped = (e for e in started if e.began_at < signals.get((dependant, e.node), 0))
         ends = [e.ended_at for e in stopped if node in {"", e.node}]
         first = min(at for (name, e), at in signals.items() if name == needed and node in {"", e})
         assert ends
@@ -187,3 +192,57 @@ def test_a_start_during_the_wait_keeps_the_database_running(world, signals):
     (db,) = runs(world.run_for(60), "db")
     assert db.is_running
     assert runs(world, "till")[-1].is_running
+
+
+def assert_database_outlasts_dependants(world, signals, since: float) -> None:
+    """Check that a database ran from each dependant's signal to its end, and that all run again."""
+    databases = [*runs(world, "db"), *runs(world, "store")]
+    for name in ("web", "till"):
+        (stopped,) = (e for e in runs(world, name) if (e.ended_at or 0) > since)
+        signalled_at = signals[name, stopped.node]
+        serving = (e for e in databases if e.began_at < signalled_at)
+        assert any(
+            e.is_running or e.ended_at - STOP_SECONDS["db"] >= stopped.ended_at for e in serving
+        )
+        assert runs(world, name)[-1].is_running
+
+
+@pytest.mark.parametrize("shape", ["together", "replicated", "beside"])
+def test_a_renamed_database_stops_after_the_dependants_that_are_replaced(world, signals, shape):
+    deploy_chain(world, shape)
+    began_at = world.kernel.now
+    assert deploy(world, build_chain(shape, "store", env={"DB": "store"}), SHAPES[shape][2]) == 0
+    assert_order(world, signals)
+    assert_database_outlasts_dependants(world, signals, began_at)
+
+
+def test_a_secret_rotation_stops_a_chain_from_its_end(world, signals):
+    Path("password").write_text("first")
+    assert run(world, "secret set shop/password --from-file password --yes") == 0
+    deploy_chain(world, "together", secrets={"password": "$PASSWORD"})
+    began_at = world.kernel.now
+    Path("password").write_text("second")
+    assert run(world, "secret set shop/password --from-file password --yes") == 0
+    assert_order(world.run_for(60), signals)
+    assert_database_outlasts_dependants(world, signals, began_at)
+
+
+def test_dependants_stop_beside_a_running_database_in_an_update_and_its_undo(world, signals):
+    deploy_chain(world, "together")
+    began_at = world.kernel.now
+    deploy_chain(world, "together", env={"V": "2"})
+    assert_database_outlasts_dependants(world, signals, began_at)
+    began_at = world.kernel.now
+    assert run(world, "rollout undo shop --yes") == 0
+    assert_database_outlasts_dependants(world, signals, began_at)
+
+
+def test_dependants_stop_beside_a_running_database_in_a_rollback(world, signals):
+    settings = {"together": True, "rollout": {"healthy_for": "60s"}}
+    assert deploy(world, build_chain("together"), settings) == 0
+    deploy(world, build_chain("together", env={"V": "2"}), settings, "--timeout 40s")
+    assert all(runs(world, name)[-1].version == 2 for name in CHAIN)
+    began_at = world.kernel.now
+    run(world, "rollout abort shop --yes")
+    assert_database_outlasts_dependants(world.run_for(60), signals, began_at)
+    assert all(runs(world, name)[-1].version == 1 for name in CHAIN)

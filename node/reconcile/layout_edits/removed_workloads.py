@@ -1,12 +1,13 @@
 """Adapts the start order to a workload that an update has renamed, or taken out of its group."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
 from edge.documents import Deployment
 from edge.names import parts_of
 from edge.placement import volumes
+from edge.rollout.replacement import can_keep_container
 from edge.runs import dependencies
 from node.containers.replica import Container, Replica
 
@@ -26,6 +27,33 @@ def awaited_removal(
     # Podman no longer lists a container as running while its process shuts down.
     alive = (e for e in containers if e.deployment == replica.deployment and e.is_alive)
     return max((each.slot for each in alive if parts_of(each.slot)[:2] not in wanted), default="")
+
+
+def removed_dependency(
+    replica: Replica, update: int, replicas: Sequence[Replica], revisions: Collection[Deployment]
+) -> str:
+    """Return a local workload that a replica needs, and that has lost its place here, or "".
+
+    This applies only if the revision ``update`` replaces the replica's container too. That
+    container cannot reach a successor under another name, so it must stop first.
+    """
+    signed = {each.version: each for each in revisions if each.name == replica.deployment}
+    name = replica.workload.name
+    old = signed.get(replica.version)
+    new = signed.get(update)
+    if old is None or new is None or name not in new.workloads_by_name:
+        return ""
+    local = [each.workload for each in replicas if each.deployment == replica.deployment]
+    kept = {alias for each in (*new.workloads, *local) for alias in (each.name, *each.aliases)}
+    mounted = {source for each in local for source in volumes.writable_mount_sources(each)}
+    for removed in sorted(dependencies.all_dependencies(old.workloads_by_name, name) - kept):
+        workload = old.workloads_by_name[removed]
+        is_local = removed not in dependencies.needed_at_site(old.workloads)
+        is_succeeded = not mounted.isdisjoint(volumes.writable_mount_sources(workload))
+        if not workload.run and (is_local or is_succeeded):
+            is_kept = can_keep_container(old.workloads_by_name[name], new.workloads_by_name[name])
+            return "" if is_kept else removed
+    return ""
 
 
 def without_lost_needs(
