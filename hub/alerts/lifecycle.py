@@ -146,6 +146,8 @@ def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: f
     due = [current[key] for key in unexpected if now - pending[key] >= current[key].delay]
     recurred_at = _recent_recurrences(state, current, now)
     alerts = [_update(each, current, resolved, recurred_at, now) for each in state.alerts.open]
+    over = {(each.kind, each.subject) for each in problems if each.is_over}
+    alerts = [_keep_advice(each, over) for each in alerts]
     alerts = _start_or_extend(alerts, due, now)
     ended = [each for each in alerts if each.ended_at and each.is_told]
     updated = AlertList(
@@ -161,6 +163,12 @@ def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: f
         grace_since=grace_since,
         recurred_at=recurred_at,
     )
+
+
+def _keep_advice(alert: Alert, over: Container[ProblemKey]) -> Alert:
+    """Mark the alert of a one-off event that is ``over``, but whose volume is still reported."""
+    keeps_advice = any((alert.kind, each) in over for each in alert.subjects)
+    return structs.replace(alert, keeps_advice=keeps_advice)
 
 
 def _recent_recurrences(

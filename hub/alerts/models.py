@@ -76,6 +76,8 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The subjects that have had an update because their excursion resumed."""
     is_resolving: bool = False
     """Whether none of its problems is detected any more."""
+    keeps_advice: bool = False
+    """Whether it resolves although its advice still applies, such as the export of a tail."""
     problem_began_at: float = 0.0
     """The problems' own start and end, which the API shows in place of the alert's."""
     problem_ended_at: float = 0.0
@@ -87,11 +89,12 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def row(self) -> AlertRow:
         """Return the alert as it appears in API responses."""
+        is_advice_stale = self.is_resolving and not self.keeps_advice
         return AlertRow(
             id=self.id,
             kind=self.kind,
             text=self.text + RESOLVING_SUFFIX if self.is_resolving else self.text,
-            advice=RESOLVING_ADVICE if self.is_resolving else self.advice,
+            advice=RESOLVING_ADVICE if is_advice_stale else self.advice,
             began_at=self.problem_began_at or self.began_at,
             ended_at=self.ended_at and (self.problem_ended_at or self.ended_at),
             reported_at=self.reported_at,

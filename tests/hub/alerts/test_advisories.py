@@ -81,3 +81,14 @@ def test_a_returning_device_has_time_to_set_its_replicated_volume_aside():
     fleet.run(30, problem)
     assert not fleet.state.alerts.open
     assert [each.is_critical for each in fleet.run(120, problem)] == [True]
+
+
+def test_a_tail_keeps_its_export_command_for_as_long_as_it_exists():
+    fleet = Hub()
+    fleet.run(10, volume())
+    fleet.run(30, volume(severity="uncertain"))
+    (alert,) = fleet.state.alerts.open
+    assert (alert.row.is_resolving, alert.row.advice) == (True, "advice")
+    fleet.run(10)
+    (alert,) = fleet.state.alerts.open
+    assert alert.row.advice != "advice"
