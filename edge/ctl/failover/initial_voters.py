@@ -3,16 +3,19 @@
 A site needs them once it has an at-most-once (``strict``) replica.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
 from edge.ctl.failover import prediction, voter_status, voters
 from edge.ctl.failover.prediction import FailoverInput
+from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.documents import Voters
 from edge.errors import TrustError
 from edge.model import Workload
+from edge.trust import Ledger, secrets
+from edge.util.text_utils import join_truncated
 
 
 class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,17 +56,23 @@ def plan_failover(
     approved = voters.approved_devices_by_site(ledger) if initial else {}
     return FailoverPlan(
         documents=tuple(next_voter_list_document(fleet, site, initial[site]) for site in initial),
-        voters=tuple(_describe_voters(site, names[site], len(approved[site])) for site in initial),
+        voters=tuple(_describe_voters(ledger, e, names[e], approved[e]) for e in initial),
         predictions=prediction.describe_failover(inputs),
         movable_lan_workloads=tuple(prediction.movable_lan_workloads(inputs)),
         inputs=inputs,
     )
 
 
-def _describe_voters(site: str, names: tuple[str, ...], devices: int) -> str:
+def _describe_voters(
+    ledger: Ledger, site: str, names: tuple[str, ...], devices: Sequence[EnrolledDevice]
+) -> str:
     """Describe a site's new lease quorum members, with advice if their number is not ideal."""
     summary = f"{', '.join(names)} will be the voters of site {site} (its failover quorum)"
-    return "; ".join((summary, *voters.voter_quorum_messages(len(names), devices)[1:]))
+    notes = [summary, *voters.voter_quorum_messages(len(names), len(devices))[1:]]
+    others = (each for each in devices if each.name not in names)
+    if unapproved := [each.name for each in others if not secrets.approvers(ledger, each.id)]:
+        notes.append(f"no vote for {join_truncated(unapproved)} without `edgectl node approve`")
+    return "; ".join(notes)
 
 
 def next_voter_list_document(fleet: Fleet, site: str, devices: tuple[str, ...]) -> Voters:

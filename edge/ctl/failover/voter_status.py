@@ -13,7 +13,7 @@ from edge.api.nodes import NodeRow
 from edge.ctl.failover import voters
 from edge.documents import Operator
 from edge.quorum import quorum_size
-from edge.trust import Ledger, authority
+from edge.trust import Ledger, authority, secrets
 
 
 class VoterStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,14 +60,19 @@ def choose_initial_voters(
 ) -> dict[str, tuple[str, ...]]:
     """Return site → device IDs of the first lease quorum members, for sites that have none.
 
-    Sites outside the operator's permission scope or without approved devices are skipped. The
-    failover prediction then reports that at-most-once (``strict``) replicas cannot run there.
+    Sites outside the operator's permission scope or without devices are skipped. The failover
+    prediction then reports that at-most-once (``strict``) replicas cannot run there.
+
+    A device that has only a join token may be a thief's, so it gets no vote. The exception is a
+    site without any approved device, because a fleet without secrets never has to approve one.
     """
     voters_by_site: dict[str, tuple[str, ...]] = {}
     new = sorted(set(sites) - ledger.voters.keys())
     approved = voters.approved_devices_by_site(ledger) if new else {}
     for site in new:
-        devices = voters.default_voters(approved.get(site, ()))
+        members = approved.get(site, ())
+        trusted = [each for each in members if secrets.approvers(ledger, each.id)]
+        devices = voters.default_voters(trusted or members)
         in_scope = authority.scope_covers_device(operator.scope, site, {})
         if devices and in_scope and not ledger.is_hidden(f"voters/{site}"):
             voters_by_site[site] = devices

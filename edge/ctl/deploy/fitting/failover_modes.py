@@ -26,7 +26,7 @@ MIN_STRICT_SITE_SIZE = 3  # a majority must survive the loss of one device
 SMALL_SITE_CHOICES = """
   failover = "available": the standby takes over, but in a network split both devices accept writes
   failover = "none": the standby takes over only when you run `edgectl volumes promote`
-  or add a small witness (see `edgectl site voters`): the standby takes over, and only one writes"""
+  or add an approved witness (`edgectl site voters`): the standby takes over, and only one writes"""
 PENDING_FOR_VOLUMES = (
     'gets failover = "none", because its volumes have no standby, and a written mode is refused;'
     " to fail over, add `replicate`, or mark a volume `:cache`"

@@ -254,3 +254,12 @@ def test_a_stop_or_start_is_not_taken_for_a_rename(site):
     for command in ("stop shop", "start shop"):
         assert site.run(command) == 0
         assert "rename" not in site.err
+
+
+def test_an_unapproved_device_neither_votes_nor_counts_as_the_third(site):
+    site.report("n3")
+    assert not deploy(site, shop(REPLICATED))
+    assert not site.ledger.voters
+    assert deploy(site, shop('failover = "strict"\n'))
+    assert site.ledger.voters["home"].voters == (DEVICES["n1"].id, DEVICES["n2"].id)
+    assert "n3" in site.err
