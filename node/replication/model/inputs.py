@@ -45,8 +45,8 @@ class RevisionInfo(Struct, frozen=True, kw_only=True):
     number: int = 0
     spec: int = 0
     """A hash of the revision's workloads, ignoring their replica counts and preferred devices."""
-    runs_jobs: bool = False
-    """Whether the revision has a run-once job."""
+    jobs_from: int = 0
+    """The last revision that makes one of its run-once jobs run again; 0 without such a job."""
     has_failed: bool = False
     """Whether the revision failed or was aborted, so that the data may already have its writes."""
 

@@ -79,7 +79,8 @@ class UpdateGate(Struct):
             wanted = self.allowed_revision(inputs) or inputs.local.revision
         if wanted <= marks.applied:
             return marks
-        if new.spec == marks.spec and self._has_succeeded(marks) and not new.runs_jobs:
+        runs_jobs = new.jobs_from > marks.applied
+        if new.spec == marks.spec and self._has_succeeded(marks) and not runs_jobs:
             return replace(marks, applied=wanted)  # it only stops, starts or moves replicas
         is_overdue = self._waited(wanted, inputs.now) >= SYNC_TIMEOUT
         standbys = [each for each in record.standbys if not is_old_release(inputs, each)]

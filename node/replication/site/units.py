@@ -167,10 +167,12 @@ def describe_revision(deployment: Deployment, site: str) -> RevisionInfo:
         workloads = [substitution.workload_at_site(each, site) for each in workloads]
         workloads = [replace(e, value_tables=_values_for_site(e, site)) for e in workloads]
     digest = hashlib.sha256(msgspec.json.encode(workloads, order="deterministic")).digest()
+    jobs = (each for each in deployment.workloads if each.run and each.run.is_once)
+    firsts = (control_labels.first_counted_run(each, deployment.version, site) for each in jobs)
     return RevisionInfo(
         number=deployment.version,
         spec=int.from_bytes(digest[:7]),
-        runs_jobs=any(each.run and each.run.is_once for each in deployment.workloads),
+        jobs_from=max(firsts, default=0),
     )
 
 
