@@ -49,11 +49,21 @@ _ELEMENT = re.compile(r"<(?P<name>[\w.-]{2,100})>(?P<value>[^\s<]{1,200})</")
 _NETRC = re.compile(r"\blogin\s+\S+\s+password\s+\S")
 _HEADER = re.compile(r"\b(?:Bearer|Authorization:[ \t]*Basic)[ \t]+[\w.~+/=-]{8,}")
 _PASSWORD_HASH = re.compile(r"^[^\s:]+:\$(?:\d[aby]?|apr1|y|argon2\w*)\$", re.MULTILINE)
+_CLIENT_PASSWORD = re.compile(
+    r"(?:(?<![\w/.-])|(?<=bin/))"
+    r"(?:redis-cli(?: [^\n|;&]{0,200})? -a +"
+    r"|mosquitto_(?:pub|sub|rr)(?: [^\n|;&]{0,200})? -P +"
+    r"|(?:mysql|mariadb)(?:-?admin|-?dump)?(?: [^\n|;&]{0,200})? -p(?!\d+:))"  # not -p80:80
+    r"""["']?\w"""
+)
+_REDIS_ACL = re.compile(r"\b(?:user|SETUSER) \S+ on(?: [^\n|;]{0,200})? >\w")
 _PATTERNS_BY_MARKER = {
     "login": _NETRC,
     "Bearer": _HEADER,
     "Authorization:": _HEADER,
     ":$": _PASSWORD_HASH,
+    **dict.fromkeys(("redis-cli", "mosquitto_", "mysql", "mariadb"), _CLIENT_PASSWORD),
+    " >": _REDIS_ACL,
 }
 """A pattern is only tried on a text that has its marker, which is much faster to look for."""
 _WEAK_KEYWORD = re.compile(r"(?:^|_)(?:AUTH|COOKIE|DSN|ACCOUNT_SAS)$")

@@ -61,3 +61,27 @@ def test_auth_and_cookie_variables_are_credentials_unless_they_name_a_mode():
 def test_a_literal_on_another_line_than_its_keyword_is_found(code, newline):
     text = f"a = 1\n{code}\nb = 2\n".replace("\n", newline)
     assert credentials.contains_credential(text, ["app.php"])
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("redis-cli -h db -a hunter2 ping", True),
+        ('redis-cli -a "$PASSWORD" ping', False),
+        ("redis-cli ping | grep -a PONG", False),
+        ("mosquitto_sub -u me -P hunter2 -t x", True),
+        ("/usr/bin/mosquitto_pub -P 'hunter2'", True),
+        ("mosquitto_pub -p 1883 -t x", False),
+        ("mysql -u root -phunter2 shop", True),
+        ("mysqladmin ping -phunter2", True),
+        ("mysql -p shop --protocol tcp", False),
+        ("mysql -p$MYSQL_ROOT_PASSWORD", False),
+        ("find /var/lib/mysql -print", False),
+        ("podman run --name mysql -p3306:3306 image", False),
+        ("user default on >Tr0ub4dor-77 ~* +@all", True),
+        ("user default on nopass ~* +@all", False),
+        ("echo user default on >/tmp/users.acl", False),
+    ],
+)
+def test_a_literal_password_for_a_common_client_is_found(text, expected):
+    assert credentials.contains_credential(text) is expected
