@@ -273,7 +273,7 @@ def test_port_forward_works_and_restart_keeps_the_container(fleet):
 
 LEAKY = """
 name = "leaky"
-public = ["./redis.conf"]
+public = ["./redis.conf", "typo.entrypoint"]
 
 [workload.service]
 image = "REGISTRY/web:1"
