@@ -1,25 +1,21 @@
-"""Finds a container port or mount path that changes, although its program does not."""
+"""Warns if a container port changes, although the program that uses it does not."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 from edge.ctl.deploy.previews.impact import ImpactInput
-from edge.model import Volume, Workload
+from edge.model import Workload
 from edge.services import egress
 
 
 def find_likely_typos(inputs: ImpactInput) -> Iterator[str]:
     for new in inputs.after.workloads:
         old = inputs.old_workloads.get(new.name)
-        if old and _is_same_program(old, new):
+        if old and old.image == new.image and _configuration(old) == _configuration(new):
             yield from _changed_ports(old, new)
 
 
-def _is_same_program(old: Workload, new: Workload) -> bool:
-    return old.image == new.image and _configuration(old) == _configuration(new)
-
-
 def _configuration(workload: Workload) -> tuple[object, ...]:
-    """Return the settings from which a program can learn its ports and paths."""
+    """Return the settings from which a program can learn its ports."""
     return (
         workload.entrypoint,
         workload.working_folder,
@@ -44,13 +40,3 @@ def _changed_ports(old: Workload, new: Workload) -> Iterator[str]:
             f"{new.name}: publishes container port {min(added)} instead of {checked}, but its"
             f" health check still uses {checked}; check `ports`, which are HOST:CONTAINER"
         )
-
-
-def is_misplaced(old: Workload, new: Workload, mount: Volume, image_paths: Collection[str]) -> bool:
-    """Return whether a writable mount of ``old`` moves to a path that its program cannot know."""
-    if mount.read_only or not _is_same_program(old, new):
-        return False
-    if any(f"{mount.target}/".startswith(f"{e.target.rstrip('/')}/") for e in new.volumes):
-        return False
-    targets = (each.target for each in new.volumes if each.source == mount.source)
-    return not any(each in image_paths or each in repr(_configuration(new)) for each in targets)

@@ -85,6 +85,7 @@ EDITS = {
     "volume": ('volumes = ["other:/data"]\n', "db"),
     "volume-and-rename": ('volumes = ["other:/data"]\n', "pg"),
     "path": ('volumes = ["data:/dta"]\n', "db"),
+    "path-and-rename": ('volumes = ["data:/dta"]\nenv = { A = "1" }\n', "pg"),
     "no-volume": ("", "db"),
     "host-folder": ('volumes = ["/srv/db:/data"]\n', "db"),
 }
@@ -124,7 +125,7 @@ def test_a_deleted_deployment_keeps_its_claim(site, edit):
         (f'{DATA}every = "site"\n', "db"),
         (f"{DATA}replicas = 2\n", "db"),
         (f'{DATA}require = {{ at = "one" }}\n', "db"),
-        ('volumes = ["data:/elsewhere", "logs:/logs"]\nenv = { DIR = "/elsewhere" }\n', "db"),
+        ('volumes = ["data:/data", "logs:/logs"]\n', "db"),
         (f'volumes = ["data:/data:cache"]\n{ON_N2}', "db"),
     ],
 )

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator
 
 from edge import control_labels, image_volumes
 from edge.ctl.deploy.fitting import kept_volumes
-from edge.ctl.deploy.previews import typos
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange, Separation
 from edge.ctl.deploy.previews.separations.stored_data import DataChange, DataOwner
@@ -59,9 +58,9 @@ def _loses_mount(
     if other is None and image_volumes.is_named_for(mount.source, slot, mount.target):
         return False  # the device mounts it by itself again
     if any(each.source == mount.source for each in new.volumes):
-        old = owner.workload
-        paths = inputs.old_image_volumes.get(workload_of(owner.slot), ())
-        is_misplaced = old is not None and typos.is_misplaced(old, new, mount, paths)
+        users = [new] if slot == owner.slot else inputs.after.workloads
+        paths = {e.target for user in users for e in user.volumes if e.source == mount.source}
+        is_misplaced = mount.target not in paths and not mount.read_only
         return (is_anonymous or is_misplaced) and not control_labels.is_cache(new, mount.source)
     if other is not None:
         is_host_folder = mount.source.startswith("/") and other.source.startswith("/")

@@ -1,4 +1,4 @@
-"""Edits of ports and mount paths that are very likely mistakes."""
+"""Edits of ports that are very likely mistakes."""
 
 import pytest
 from msgspec.structs import replace
@@ -15,7 +15,6 @@ GOOD = builders.workload(
     env={"DB": "/data/db"},
 )
 BAD_PORT = replace(GOOD, ports=(Port(host=8080, container=8080),))
-BAD_PATH = replace(GOOD, volumes=(Volume(source="data", target="/date"),))
 
 
 def warnings(old, new):
@@ -24,20 +23,9 @@ def warnings(old, new):
     return list(typos.find_likely_typos(ImpactInput(before=before, after=after, nodes={})))
 
 
-def is_misplaced(old, new):
-    return typos.is_misplaced(old, new, old.volumes[0], ())
-
-
 def test_warns_of_a_typo_once_and_not_of_its_correction():
     assert len(warnings(GOOD, BAD_PORT)) == 1
     assert warnings(BAD_PORT, BAD_PORT) == warnings(BAD_PORT, GOOD) == []
-
-
-def test_a_volume_is_misplaced_only_where_its_program_cannot_find_it():
-    assert is_misplaced(GOOD, BAD_PATH)
-    assert not is_misplaced(BAD_PATH, BAD_PATH)
-    assert not is_misplaced(BAD_PATH, GOOD)
-    assert not is_misplaced(GOOD, replace(BAD_PATH, command=("serve",)))
 
 
 @pytest.mark.parametrize(
