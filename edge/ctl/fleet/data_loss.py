@@ -8,7 +8,7 @@ from edge.model import VolumeStatus
 from edge.model.replication import DataStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import data_moves, replicated
-from edge.placement.volumes import workloads_owning_volume
+from edge.placement.volumes import cache_volumes, workloads_owning_volume
 from edge.util import units
 from edge.util.text_utils import join_truncated
 
@@ -16,19 +16,22 @@ from edge.util.text_utils import join_truncated
 def describe_data_loss(
     device: NodeRow, rows: Sequence[NodeRow], deployments: Mapping[str, Deployment]
 ) -> Iterator[str]:
-    """Yield a line for each volume and each standby copy on a device."""
+    """Yield a line for each volume on a device, except caches, and for each standby copy."""
     others = [e for e in rows if e.site == device.site and e.id != device.id]
     others = [each for each in others if each.state != "revoked"]
     if device.volumes is None:
         yield "unknown: it has not reported its volumes; all that have no copy are lost"
     for volume in device.volumes or ():
-        if outcome := _describe_leader_copies(deployments.get(volume.deployment), volume, others):
+        deployment = deployments.get(volume.deployment)
+        if deployment and volume.volume in cache_volumes(deployment.workloads):
+            continue
+        if outcome := _describe_leader_copies(deployment, volume, others):
             yield f"{volume.deployment}/{volume.volume}: {outcome}"
             continue
         unit = next((each for each in device.data or () if _has_volume(each, volume)), None)
         outcome = _describe_original(unit, others) if unit else "LOST, it has no copy"
         if not (unit and _best_holder(unit, others)):
-            outcome = _describe_backup(deployments.get(volume.deployment), volume) or outcome
+            outcome = _describe_backup(deployment, volume) or outcome
         yield f"{volume.deployment}/{volume.volume}: {outcome}"
     yield from _describe_host_folders(device, deployments)
     for unit in device.data or ():

@@ -2,10 +2,12 @@
 
 import pytest
 
+from edge import control_labels
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet.data_loss import describe_data_loss
 from edge.model import VolumeStatus
-from tests.support.scripted_site import DB, data_status
+from tests.support import builders
+from tests.support.scripted_site import DB, data_status, db
 
 
 def row(name, **fields):
@@ -42,3 +44,9 @@ def test_only_an_empty_report_means_that_nothing_is_lost():
     assert not list(describe_data_loss(row("n1", volumes=()), [], {}))
     assert list(describe_data_loss(row("n1"), [], {}))
     assert list(describe_data_loss(row("n1", volumes=(), data=(data_status(role="copy"),)), [], {}))
+
+
+def test_a_cache_is_not_listed():
+    volumes = (VolumeStatus(deployment="shop", volume="data", slot=DB),)
+    shop = builders.deployment("shop", workloads=(control_labels.with_cache_marks(db(), ["data"]),))
+    assert not list(describe_data_loss(row("n1", volumes=volumes), [], {"shop": shop}))
