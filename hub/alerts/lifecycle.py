@@ -23,6 +23,7 @@ from msgspec import Struct, field, structs
 
 from edge.api.alerts import CRITICAL_KINDS, AlertKind
 from edge.health.sensors import format_heading
+from edge.names import deployment_of
 from edge.util.text_utils import join_truncated
 from hub.alerts.models import Alert, AlertList, DetectedProblem
 
@@ -330,14 +331,30 @@ def _is_notification_due(alert: Alert, active: set[str], now: float) -> bool:
 def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float) -> list[Alert]:
     """Add newly detected problems to an open alert of the same cause, or start a new alert."""
     result = list(alerts)
-    for group in dict.fromkeys(map(_group_name, due)):
-        problems = [each for each in due if _group_name(each) == group]
+    groups: dict[tuple[str, ...], list[DetectedProblem]] = {}
+    for problem in due:
+        groups.setdefault(_group_key(problem), []).append(problem)
+    for problems in groups.values():
         matches = [i for i, each in enumerate(result) if _has_same_cause(each, problems[0], now)]
         if matches:
             result[matches[-1]] = _add_problems(result[matches[-1]], problems, now)
         else:
-            result.append(_start_alert(problems, now))
+            alert = _start_alert(problems, now)
+            if any(each.id == alert.id for each in result):
+                alert = structs.replace(alert, id=f"{alert.id}-{len(result)}")
+            result.append(alert)
     return result
+
+
+def _group_key(problem: DetectedProblem) -> tuple[str, ...]:
+    """Return what the problems of one new alert have in common.
+
+    One-off events are kept apart by site and deployment. An event that is over leaves its alert's
+    summary, so a lasting one in the same alert would hide it, even from the ended alerts.
+    """
+    if problem.occurrence:
+        return _group_name(problem), problem.site, deployment_of(problem.subject)
+    return (_group_name(problem),)
 
 
 def _group_name(entry: Alert | DetectedProblem) -> str:

@@ -92,3 +92,12 @@ def test_a_tail_keeps_its_export_command_for_as_long_as_it_exists():
     fleet.run(10)
     (alert,) = fleet.state.alerts.open
     assert alert.row.advice != "advice"
+
+
+def test_the_lasting_loss_of_one_deployment_hides_no_tail_of_another():
+    fleet = Hub()
+    lasting = replace(volume(2), subject=Subject("till/data@n4"))
+    fleet.run(300, volume(severity="uncertain"), lasting)
+    alerts = (*fleet.state.alerts.ended, *fleet.state.alerts.open)
+    assert [each.row.text for each in alerts] == ["summary 1", "summary 2"]
+    assert len({each.id for each in alerts}) == 2
