@@ -30,6 +30,8 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     """Container ID → the revision that it runs, even if that has been deleted."""
     awaiting_dependants: frozenset[str] = frozenset()
     """The replicas that are to stop, but keep serving until their dependants have stopped."""
+    standby_volumes: Mapping[str, bool] = {}
+    """Standby replica ID → whether its image has unmounted `VOLUME` paths, once it is pulled."""
     is_complete: bool = False
     """False until Podman has been asked for the first time."""
 

@@ -3,7 +3,8 @@
 This *history* says which runs of a job have finished, and whether a service has data in an image's
 ``VOLUME``. A replica's owner gossips successful runs in its claim. It gossips the rest in a
 separate entry, because release 0.1 rejects a longer claim. If an owner does not return after a
-boot, its neighbours gossip the history that they have stored.
+boot, its neighbours gossip the history that they have stored. A standby also reads the ``VOLUME``
+paths from the image, because no running device may have seen the replica.
 """
 
 from collections.abc import Mapping
@@ -95,6 +96,8 @@ def _updated_history(
     old: ReplicaHistory, inputs: FailoverInput, ownership: OwnershipTable, slot: Slot
 ) -> ReplicaHistory:
     owner = ownership.owner_device_id(slot)
+    if slot in inputs.declaring_volumes:
+        old = replace(old, has_image_volumes=True)
     new = replace(old, ended=ownership.ended.get(slot, old.ended))
     if claim := claims.read_claim(inputs.view, owner, slot):
         announced = _read_gossip(inputs, owner, slot)

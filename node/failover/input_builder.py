@@ -42,6 +42,7 @@ class FailoverInputBuilder(Struct, kw_only=True):
         inputs = self._observe(view, is_leaving=is_leaving)
         with_volumes = self.power_cuts.with_image_volumes
         inputs = self._with_local_data(inputs, with_volumes)
+        inputs = self._hold_until_inspected(inputs, with_volumes)
         inputs = self.verdicts.constrain(inputs, ownership.owner_device_ids(), with_volumes)
         if stops := [each for each in self.agent.site_stops() if each.workloads]:
             held = stopped_replicas.held_replicas(inputs, ownership, stops, with_volumes)
@@ -59,6 +60,29 @@ class FailoverInputBuilder(Struct, kw_only=True):
         with_local_data = boot_wait.replicas_with_local_data(inputs.movable, with_volumes)
         inputs = replace(inputs, with_local_data=with_local_data)
         return replace(inputs, held=frozenset(e for e in own if inputs.waits_for_data(e, me)))
+
+    def _hold_until_inspected(self, inputs: FailoverInput, known: set[Slot]) -> FailoverInput:
+        """Hold the neighbours' services that may have data at their image's ``VOLUME`` paths.
+
+        Without an announcement by the owner, only the image shows that. A held replica keeps its
+        standbys, which pull the image. The history then adds the replica to ``known``.
+        """
+        ownership = self.failover.ownership
+        inspected = self.agent.observed.standby_volumes
+        services = [
+            slot
+            for slot, each in inputs.movable.items()
+            if ownership.owner_device_id(slot) != self.failover.me
+            if not (each.workload.run or each.workload.disk)
+        ]
+        declaring = frozenset(filter(inspected.get, services))
+        unseen = {e for e in services if e not in ownership.versions and e not in inspected}
+        if not (suspects := (declaring | unseen) - known):
+            return inputs
+        possible = boot_wait.replicas_with_local_data(inputs.movable, suspects)
+        assumed = replace(inputs, with_local_data=possible - inputs.with_local_data)
+        held = {e for e in possible if assumed.waits_for_data(e, ownership.owner_device_id(e))}
+        return replace(inputs, declaring_volumes=declaring, held=inputs.held | held)
 
     def local_replica(self, slot: Slot) -> LocalReplicaState:
         """Return the state of a replica's containers on this device."""

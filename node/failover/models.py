@@ -62,6 +62,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """While a device is sick: the replicas that have data, and no standby for it."""
     with_local_data: frozenset[Slot] = frozenset()
     """The replicas with unreplicated volumes, which must not start on another device."""
+    declaring_volumes: frozenset[Slot] = frozenset()
+    """The neighbours' services whose image, as pulled here, has unmounted ``VOLUME`` paths."""
     listed: frozenset[str] = frozenset()
     """The unrevoked devices in the site's failover plan, even if their documents are missing."""
     planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)

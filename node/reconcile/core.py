@@ -38,6 +38,7 @@ from node.reconcile import (
     planner,
     shared_networks,
     stale_listing,
+    standby,
     storage_limits,
     unverified,
 )
@@ -225,7 +226,7 @@ class ReconcilerCore(Struct, kw_only=True):
             self.in_flight.begin(chain.key)
         self._log_updates(current, plan)
         self._update_statuses(plan)
-        self._publish_observed(plan)
+        self._publish_observed(plan, desired.standbys)
         return PassResult(
             replicas=replicas,
             chains=chains,
@@ -551,7 +552,7 @@ class ReconcilerCore(Struct, kw_only=True):
             if has_needs or self.agent.updates_held_by("needs"):
                 self.request_replan()  # a replica that others need may be healthy now
 
-    def _publish_observed(self, plan: ReconcilePlan) -> None:
+    def _publish_observed(self, plan: ReconcilePlan, standbys: Iterable[Replica]) -> None:
         self.agent.observed = self._listed = ObservedState(
             containers=self.snapshot.containers,
             images=self.snapshot.images,
@@ -562,6 +563,7 @@ class ReconcilerCore(Struct, kw_only=True):
             failed_runs=self.runs.failed_runs(),
             revisions=self._container_revisions,
             awaiting_dependants=self._stop_order.waiting if self._stop_order else frozenset(),
+            standby_volumes=standby.inspect_images(standbys, self.snapshot, self.host),
             is_complete=True,
         )
 

@@ -57,6 +57,17 @@ def has_image_volumes(replica: Replica, snapshot: RuntimeSnapshot, host: HostSet
     return bool(image_volumes.unmounted_volume_paths(replica.workload, declared))
 
 
+def inspect_images(
+    standbys: Iterable[Replica], snapshot: RuntimeSnapshot, host: HostSettings
+) -> dict[str, bool]:
+    """Return `has_image_volumes` by replica ID, for the replicas whose images are present."""
+    return {
+        each.slot: has_image_volumes(each, snapshot, host)
+        for each in standbys
+        if next_missing_image(each, snapshot.images, host) is None
+    }
+
+
 def is_standby_container(
     container: Container, standbys: Mapping[Slot, Replica], host: HostSettings
 ) -> bool:

@@ -82,6 +82,22 @@ def test_device_that_was_off_learns_of_an_image_volume_from_a_neighbour():
     assert devices_used(with_image_volume(simulation).run(420.0)) == {"n1"}
 
 
+@pytest.mark.parametrize("failover", MODES)
+@pytest.mark.parametrize("has_image", [True, False], ids=["pulled", "not pulled"])
+@pytest.mark.parametrize("paths", [("/data",), ()], ids=["VOLUME", "stateless"])
+def test_devices_that_never_saw_the_replica_read_its_image(paths, has_image, failover):
+    outages = ("kill", "n2@20s-70s"), ("kill", "n3@20s-70s"), ("kill", "n1@40s")
+    simulation = site(manifest(database(failover, volumes=())), *outages, until=25.0)
+    (container,) = simulation.nodes["n1"].containers.created.values()
+    for name in ("n2", "n3"):
+        runtime = simulation.nodes[name].containers
+        runtime.volume_paths[container.image_id] = paths
+        if not has_image:
+            runtime.images.clear()
+            runtime.created.clear()
+    assert (devices_used(simulation.run(420.0)) == {"n1"}) == bool(paths)
+
+
 @pytest.mark.parametrize("kind", ["group", "job"])
 def test_group_and_job_wait_with_the_volume(kind):
     job = fake_workload("dump", "available", 1, volumes=(DATA,), run=Run(at="* * * * *"))

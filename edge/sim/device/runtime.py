@@ -152,6 +152,8 @@ class SimRuntime:
     running: dict[str, ContainerRun] = field(default_factory=dict)
     """The current run of each running container, by container ID."""
     images: set[str] = field(default_factory=set)
+    volume_paths: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The `VOLUME` paths that each image declares, by image ID."""
     provided: dict[str, str] = field(default_factory=dict)
     """The digest of the secrets that each container has been given, by container ID."""
     secrets: dict[str, Mapping[str, bytes]] = field(default_factory=dict)
@@ -225,6 +227,7 @@ class SimRuntime:
         return RuntimeSnapshot(
             containers=tuple(map(self._with_hardware, self.created.values())),
             images=frozenset(self.images),
+            volume_paths=self.volume_paths,
         )
 
     def find_run(self, pid: int) -> ContainerRun:
