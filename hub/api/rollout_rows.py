@@ -14,7 +14,7 @@ from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, seal
 from edge.conditions import UNVERIFIED_HARDWARE, UNVERIFIED_STOPPED
 from edge.documents import Deployment
 from edge.names import NodeName, Slot
-from edge.rollout.shapes import DEFAULT_ROLLOUT_FEATURE, Rollout, Wave
+from edge.rollout.shapes import Rollout, Wave
 from edge.status.rollout_status import ROLLED_BACK_PHASES
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.inputs import CurrentPlacement
@@ -67,13 +67,7 @@ def build_rollout_status(snapshot: RolloutSnapshot, name: str) -> RolloutRow | N
     if newest is None:
         return None
     progress = snapshot.find_rollout(newest)
-    row = _rollout_row(snapshot, newest, progress, _replica_progress(snapshot, newest, progress))
-    if newest.rollout or not newest.grant:
-        return row
-    sites = {each.site for each in row.units}
-    devices = (e for e in snapshot.fleet.statuses.values() if e.site in sites and not e.is_revoked)
-    is_upgraded = bool(sites) and all(DEFAULT_ROLLOUT_FEATURE in e.features for e in devices)
-    return structs.replace(row, can_stage_releases=is_upgraded)
+    return _rollout_row(snapshot, newest, progress, _replica_progress(snapshot, newest, progress))
 
 
 def decided_rollout_rows(snapshot: RolloutSnapshot) -> Iterator[RolloutRow]:
