@@ -45,6 +45,8 @@ class HostChecks(Struct, kw_only=True):
     image_folder: Path
     """Podman's image folder; the state folder until Podman has reported it."""
     _system: SystemInfo | None = None
+    _memory_limit: int = 0
+    """The limit of all containers that was last requested, in bytes."""
     _has_read_facts: bool = False
     _facts_later: asyncio.TimerHandle | None = None
 
@@ -57,6 +59,7 @@ class HostChecks(Struct, kw_only=True):
         """Watch Podman and the firewall until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_firewall())
+            group.create_task(self._watch_granted_memory())
             await self._watch_podman()
 
     async def check_hardware(self) -> None:
@@ -164,16 +167,32 @@ class HostChecks(Struct, kw_only=True):
             if problem:
                 await asyncio.sleep(PODMAN_RECHECK_INTERVAL)
             else:
-                await self._limit_memory()
+                self._memory_limit = 0  # the parent cgroup may be another one
+                self.reconciler.pass_ended.set()
                 await self.reconciler.observation_failed.wait()
 
-    async def _limit_memory(self) -> None:
+    async def _watch_granted_memory(self) -> None:
+        """Keep the limit of all containers above the memory that their replicas were granted."""
+        agent = self.agent
+        min_free = parent_cgroup.read_min_free()
+        while True:
+            await self.reconciler.pass_ended.wait()
+            self.reconciler.pass_ended.clear()
+            observed = agent.observed
+            desired = (*agent.replicas(), *agent.blue_replicas())
+            granted = parent_cgroup.granted_memory(desired, observed.containers, observed.revisions)
+            limit = parent_cgroup.memory_limit(agent.facts.memory, min_free, granted)
+            if observed.is_complete and limit != self._memory_limit:
+                await self._limit_memory(limit)
+
+    async def _limit_memory(self, limit: int) -> None:
         """Limit the memory of all containers together, if the kernel can."""
         parent = self.runtime.cgroup_parent
         if not parent or "memory" in self.agent.facts.unlimited:
             return
+        self._memory_limit = limit
         try:
-            await asyncio.to_thread(parent_cgroup.set_memory_limit, parent, self.agent.facts.memory)
+            await asyncio.to_thread(parent_cgroup.set_memory_limit, parent, limit)
         except EdgeError as error:
             summary = f"cannot keep containers from using all memory: {error}"
             advice = f"on {self.agent.device.name}: repair the cgroup {parent}; restart edge-node"

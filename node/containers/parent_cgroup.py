@@ -5,13 +5,16 @@ the limit, the kernel would first evict the code of the daemon and of the lease 
 """
 
 import subprocess
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+from edge.documents import Deployment
 from edge.errors import RuntimeFailure
 from edge.util import files
 from edge.util.units import KIB, MIB
+from node.containers.replica import Container, Replica
 from node.device import facts
 
 SLICE = "machine-tutti.slice"
@@ -23,13 +26,38 @@ RESERVE = 256 * MIB
 """For the daemon and the lease guard (88 MiB), and for Podman, systemd and the kernel."""
 SMALL_DEVICE_SHARE = 4
 """A small device reserves at most a quarter of its memory."""
+HEADROOM = 32 * MIB
+"""Above the granted memory, for ``conmon`` and for containers without a limit."""
 MIN_FREE_SYSCTL = "/proc/sys/vm/min_free_kbytes"
 SYSTEMCTL_TIMEOUT = 60.0  # seconds; enough for a board that is still booting
 
 
-def memory_limit(memory: int, min_free: int) -> int:
-    """Return the bytes that all containers may use, if the kernel keeps ``min_free`` bytes free."""
-    return memory - min_free - min(RESERVE, memory // SMALL_DEVICE_SHARE)
+def memory_limit(memory: int, min_free: int, granted: int = 0) -> int:
+    """Return the bytes that all containers may use, if the kernel keeps ``min_free`` bytes free.
+
+    The scheduler keeps less memory free than `RESERVE`, so the reserve yields to the ``granted``
+    memory. A replica within its own limit must not be killed.
+    """
+    return max(memory - min_free - min(RESERVE, memory // SMALL_DEVICE_SHARE), granted + HEADROOM)
+
+
+def granted_memory(
+    desired: Iterable[Replica], containers: Iterable[Container], revisions: Mapping[str, Deployment]
+) -> int:
+    """Return the bytes that the scheduler has reserved for a device's replicas.
+
+    Running containers count too, because an old one may outlast its assignment or run beside its
+    successor. ``revisions`` has their revisions by container ID.
+    """
+    running: Counter[str] = Counter()
+    for container in containers:
+        revision = revisions.get(container.id) if container.is_running else None
+        if workload := revision and revision.workloads_by_name.get(container.workload):
+            running[container.slot] += workload.reserved
+    assigned: Counter[str] = Counter()
+    for replica in desired:
+        assigned[replica.slot] += replica.workload.reserved
+    return (running | assigned).total()
 
 
 def choose_parent(info: Mapping[str, Any], *, is_unit: bool) -> str:
@@ -45,13 +73,16 @@ def choose_parent(info: Mapping[str, Any], *, is_unit: bool) -> str:
     return f"{SLICE_PATH}/containers" if is_unit else PLAIN_PATH
 
 
-def set_memory_limit(parent: str, memory: int) -> None:
-    """Limit a result of `choose_parent` until the next boot, given the device's ``memory``.
+def read_min_free() -> int:
+    """Return the bytes that the kernel keeps free."""
+    return int(files.read_small_file_or_empty(MIN_FREE_SYSCTL) or 0) * KIB
+
+
+def set_memory_limit(parent: str, limit: int) -> None:
+    """Limit a result of `choose_parent` to ``limit`` bytes, until the next boot.
 
     This blocks, and may raise `RuntimeFailure`.
     """
-    min_free = int(files.read_small_file_or_empty(MIN_FREE_SYSCTL) or 0) * KIB
-    limit = memory_limit(memory, min_free)
     try:
         if parent == PLAIN_PATH:
             _write_limit(limit)

@@ -93,6 +93,8 @@ class Reconciler(Struct, kw_only=True):
     """Whether the routine actions of each run are events. They cost three times its result."""
     observation_failed: asyncio.Event = field(default_factory=asyncio.Event)
     """The event that is set when listing Podman's containers fails."""
+    pass_ended: asyncio.Event = field(default_factory=asyncio.Event)
+    """The event that is set after each reconcile pass."""
     _recreations: RecreationTracker = field(default_factory=RecreationTracker)
     _mounts: StaleMountWatcher = field(default_factory=StaleMountWatcher)
     _pulls: dict[str, asyncio.Task[None]] = field(default_factory=dict)
@@ -178,6 +180,7 @@ class Reconciler(Struct, kw_only=True):
         self.wakeup.site.set()
         self.wakeup.traffic.set()
         self.wakeup.functions.set()
+        self.pass_ended.set()
         replicas = (*result.replicas, *desired.standbys)
         return min(result.wake_at, self._collect_image(group, replicas, measured, now))
 

@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from edge.placement.views import SYSTEM_RESERVED_MEMORY
+from edge.util.units import MIB
 from node.device import facts
 from node.telemetry import cgroups
 from tests.support import labs
@@ -36,3 +38,10 @@ def test_containers_without_a_limit_share_one_below_the_devices_memory(tmp_path)
 
         (limit,) = wait(find_shared_limits, "a limit for all containers", within=10)
         assert memory // 2 < limit
+
+        granted = (memory - SYSTEM_RESERVED_MEMORY) // MIB
+        large = f'{APP.replace("app", "large")}resources = {{ memory = "{granted // 2}MiB" }}\n'
+        lab.edgectl("deploy", lab.manifest("large", large), "--yes")
+        wait(lambda: min(find_shared_limits()) > granted * MIB, "room for the granted memory")
+        lab.edgectl("delete", "large", "--yes")
+        wait(lambda: find_shared_limits() == [limit], "the full reserve")

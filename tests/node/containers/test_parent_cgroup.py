@@ -2,6 +2,7 @@
 
 import pytest
 
+from edge.placement.views import SYSTEM_RESERVED_MEMORY
 from edge.util.units import GIB, MIB
 from node.containers import parent_cgroup
 
@@ -9,6 +10,12 @@ from node.containers import parent_cgroup
 @pytest.mark.parametrize(("memory", "limit"), [(256 * MIB, 176 * MIB), (2 * GIB, 1776 * MIB)])
 def test_a_small_device_reserves_less_memory(memory, limit):
     assert parent_cgroup.memory_limit(memory, min_free=16 * MIB) == limit
+
+
+@pytest.mark.parametrize("memory", [256 * MIB, GIB, 8 * GIB])
+def test_the_limit_covers_all_that_the_scheduler_may_grant(memory):
+    granted = memory - SYSTEM_RESERVED_MEMORY
+    assert granted < parent_cgroup.memory_limit(memory, 16 * MIB, granted) < memory
 
 
 @pytest.mark.parametrize("is_unit", [False, True])
