@@ -92,7 +92,7 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
             return f"edgectl cp volume/{self.name}:/ ./duplicate"
         if self.is_replicated or self.may_be_empty or "@" in self.slot:
             return "edgectl volumes"
-        return f"edgectl volumes reattach {self.name}"
+        return f"edgectl volumes reattach {self.name} --leave-data"
 
 
 def find_left_behind_volumes(

@@ -31,7 +31,8 @@ def test_a_failover_raises_an_event_and_an_alert(mounts, name):
     fleet.set_online("n1", is_online=False)
     fleet.take_over(DB, "n2")
     (alert,) = alerts(fleet)
-    assert (alert.subject, alert.advice) == (DB, f"edgectl volumes reattach {name}")
+    assert (alert.subject, alert.advice) == (DB, f"edgectl volumes reattach {name} --leave-data")
+    assert f"everything that {DB} wrote on n2" in alert.text
     (event,) = [each for each in fleet.events if each.kind == "data-left-behind"]
     assert (event.subject, event.parts) == (DB, {"node": "n2", "peer": "n1"})
 

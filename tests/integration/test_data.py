@@ -221,7 +221,7 @@ def return_to_data(lab: Lab, database: Database, node: str) -> None:
     assert "data-left-behind" in lab.edgectl("events", "-o", "json").stdout
     findings = json.loads(lab.edgectl("doctor", "-o", "json", code=1).stdout)
     (advice,) = [each["advice"] for each in findings if each["subject"] == "volumes"]
-    lab.edgectl(*advice.split()[1:], "--leave-data")
+    lab.edgectl(*advice.split()[1:])
     assert (database.replica["node"], database.rows()) == (node, ROWS)
     wait(lambda: "left-behind" in database.states().values(), "the other copy's stop")
     (empty,) = [each for each in database.volumes() if each["node"] != node]
