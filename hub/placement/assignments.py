@@ -25,7 +25,7 @@ from msgspec.structs import replace
 
 from edge.documents import Assignment
 from edge.model import ReplicaPlace
-from edge.names import NodeName, Slot
+from edge.names import NodeName, Slot, deployment_of
 from edge.placement import data_moves, outlived, replicated
 from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
@@ -291,7 +291,9 @@ def _colocated(
     versions = {slot: previous[slot][current[slot]].version for slot in staying}
     detached = removed_members.detached_replicas(desired, versions)
     members = {slot: node for slot, node in places.items() if slot not in detached}
-    grouped = colocation.keep_colocated_together(desired.deployments, members, current)
+    apart = {name for name, each in desired.previous.items() if not each.together}
+    joining = {slot: node for slot, node in desired.places.items() if deployment_of(slot) in apart}
+    grouped = colocation.keep_colocated_together(desired.deployments, members, current, joining)
     return dict(sorted({**places, **grouped}.items()))
 
 

@@ -23,11 +23,14 @@ def keep_colocated_together(
     deployments: Mapping[str, Deployment],
     places: Mapping[Slot, NodeName],
     current: Mapping[Slot, NodeName],
+    joining: Mapping[Slot, NodeName] | None = None,
 ) -> dict[Slot, NodeName]:
     """Return the device for each replica, keeping each co-located group on one device.
 
     A replica that stays on its ``current`` device keeps the rest of its group there. One with
-    replicated data has priority, also if a change of ``every`` gives it a new ID.
+    replicated data has priority, also if a change of ``every`` gives it a new ID. ``joining`` has
+    the scheduler's devices for the groups that a rollout forms. These come first, because `edgectl`
+    has checked and shown the moves to them.
     """
     result = dict(places)
     split = [
@@ -41,7 +44,8 @@ def keep_colocated_together(
         local = [s for s in slots if (deployment_of(s), workload_of(s), places[s]) in present]
         specs = {slot: moves.find_replica_spec(deployments, slot) for slot in (*staying, *local)}
         replicated = [slot for slot, spec in specs.items() if spec and spec[1].replication]
-        nodes = Counter(places[slot] for slot in replicated or staying)
+        planned = [slot for slot in staying if joining and joining.get(slot) == places[slot]]
+        nodes = Counter(places[slot] for slot in planned or replicated or staying)
         node = max(nodes, key=lambda name: (nodes[name], name))
         result.update(dict.fromkeys(slots, node))
     return result
