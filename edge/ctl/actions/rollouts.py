@@ -7,8 +7,10 @@ from msgspec.structs import replace
 
 from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading.request import DeployRequest
-from edge.ctl.deploy.previews import impact
+from edge.ctl.deploy.planning import planner
+from edge.ctl.deploy.previews import builder, impact
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.deploy.previews.separations import refusal
 from edge.ctl.deploy.revisions import overrides, undo
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.hub.rollout_views import RolloutView
@@ -18,6 +20,7 @@ from edge.ctl.rollout.control import RolloutAction
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import ScaleDown, deploy_steps
 from edge.documents import Control, Deployment
+from edge.errors import EdgeError
 from edge.rollout.shapes import WHOLE, Wave
 from edge.status.rollout_status import ROLLBACK_PHASES
 from edge.util.text_utils import join_truncated
@@ -46,11 +49,49 @@ def prepare_control(fleet: Fleet, name: str, action: RolloutAction) -> PreparedC
     )
     if refused:
         raise CommandExit(ExitCode.FAILURE, refused)
+    if action == "abort" and view.phase not in ROLLBACK_PHASES:
+        _refuse_abort_without_data(fleet, newest)
     return PreparedControl(
         order=_order(fleet, view, action, is_unproved=is_unproved),
         preview=control.describe_planned_action(view, action, is_unproved=is_unproved),
         result=control.describe_action_result(view, action, is_unproved=is_unproved),
     )
+
+
+def _refuse_abort_without_data(fleet: Fleet, newest: Deployment) -> None:
+    """Raise if the rollback target would take a replica from the data that it uses now.
+
+    An order cannot carry ``--leave-data``, so the remedy is an undo.
+    """
+    name = newest.name
+    try:
+        rows = fleet.hub.revisions(name)
+        old = old_revisions.fetch_revision(fleet, newest, newest.fallback, rows=rows)
+        if _data_layout(old) == _data_layout(newest):
+            return
+        request = DeployRequest(
+            name=name,
+            workloads=old.workloads,
+            together=old.together,
+            apply_rollout=lambda made, _devices, _target: made,
+            is_dry=True,
+        )
+        planned = planner.plan_revision(fleet, request)
+        draft = builder.build_preview(fleet, request, planned)
+        separations = refusal.find_separations(fleet, request, planned, draft, is_manifest=False)
+    except EdgeError:
+        return  # an abort must work even if the rollback target cannot be planned
+    if separations:
+        problem = f"cannot abort revision {newest.version} of {name}: {separations[0].problem}"
+        command = f"edgectl rollout undo {name} --to {old.version} --leave-data"
+        advice = f"to go back without that data, which is not deleted, run `{command}`"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+
+
+def _data_layout(revision: Deployment) -> object:
+    """Return the settings that decide which devices and volumes a revision's replicas use."""
+    workloads = [(e.name, e.volumes, e.require, e.sites, e.every) for e in revision.workloads]
+    return revision.together, workloads
 
 
 def submit_control(fleet: Fleet, prepared: PreparedControl) -> None:
