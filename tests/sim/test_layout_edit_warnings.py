@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import documents
+from edge.ctl.actions import rollouts
 from edge.ctl.home import credentials, trust_store
 from edge.ctl.output.exits import ExitCode
 from edge.sim import fleet, network
@@ -194,7 +195,9 @@ def test_finished_rollback_is_no_warning(world) -> None:
 
 
 @two_sites
-def test_site_that_has_missed_the_rollback_is_unfinished(world) -> None:
+def test_site_that_has_missed_the_rollback_is_unfinished(world, monkeypatch) -> None:
+    # The `edgectl` of release 0.6.0 signs an abort that unmounts a volume.
+    monkeypatch.setattr(rollouts, "_refuse_abort_without_data", lambda *_: None)
     assert deploy(world, {"db": DATA | AT_SITES}) == ExitCode.OK
     rollout = SITE_WAVES | {"healthy_for": "5m"}
     submit(world, {"db": MORE_DATA | AT_SITES}, rollout=rollout)
