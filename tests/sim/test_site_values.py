@@ -17,7 +17,11 @@ __all__ = ["world"]
 pytestmark = pytest.mark.long
 PER_SITE = SERVICE | {"every": "site"}
 WITH_VALUE = PER_SITE | {"env": {"CURRENCY": "@{currency}"}}
-DATABASE = WITH_VALUE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
+DATABASE = WITH_VALUE | {
+    "volumes": ["data:/data"],
+    "replicate": {"every": "10s"},
+    "failover": "available",
+}
 three_sites = pytest.mark.parametrize("world", [{"a": 1, "b": 1, "c": 1}], indirect=True, ids=[""])
 
 
