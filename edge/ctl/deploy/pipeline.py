@@ -176,7 +176,7 @@ def _file_problem(
 ) -> str:
     """Return why a file's credentials, name or failover modes are refused, or ""."""
     replicas = (row for row in fleet.snapshot.replicas() if row.deployment == request.name)
-    problem = plaintext.find_problem(request, draft.secret_changes, replicas)
+    problem = plaintext.find_problem(request, draft.running, draft.secret_changes, replicas)
     if not problem and request.has_implied_name:
         problem = project_names.other_project_problem(draft.running, draft.deployment)
     if problem or request.is_file_unchanged:

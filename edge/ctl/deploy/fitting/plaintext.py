@@ -3,7 +3,7 @@
 That release signed a guessed secret in plain text if a device could not receive it encrypted.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -26,16 +26,16 @@ from edge.util.text_utils import join_truncated
 
 
 def find_problem(
-    request: DeployRequest, changes: SecretChanges, replicas: Iterable[ReplicaRow]
+    request: DeployRequest,
+    running: Deployment | None,
+    changes: SecretChanges,
+    replicas: Iterable[ReplicaRow],
 ) -> str:
     """Return why the credentials of a file cannot go into a new revision, or ""."""
     if request.exposed and not request.is_file_unchanged:
-        entries = toml.format_value(list(request.exposed))
-        line = f"x-edge: {{ public: {entries} }}" if request.is_compose else f"public = {entries}"
-        return (
-            f"{join_truncated(request.exposed)} would be {PLAINTEXT_RISK}; encrypt each as its "
-            f"warning describes. If it is no credential, add `{line}` at the top of the file"
-        )
+        return _format_refusal(request, request.exposed, "encrypt each as its warning describes")
+    if unsealed := _former_secrets(request, running):
+        return _format_refusal(request, unsealed, "it has been a secret, so keep it one")
     users = {each.name for each in request.workloads if each.all_secrets}
     hosts = {row.node for row in replicas if row.workload in users}
     if unapproved := hosts & changes.unapproved_devices:
@@ -43,6 +43,28 @@ def find_problem(
         advice = approval_prompt.format_approval_advice(unapproved)
         return f"its replicas on {names} would stop, because secrets need an approval; {advice}"
     return ""
+
+
+def _former_secrets(request: DeployRequest, running: Deployment | None) -> list[str]:
+    """Return the plain variables and files that are secrets in the running revision.
+
+    A Compose file can make a file plain only on purpose, by its ``public`` list or ``configs``.
+    """
+    names: set[str] = set()
+    for workload in request.workloads:
+        if old := running and running.workloads_by_name.get(workload.name):
+            plain = replace(workload, files={}, mounts={}) if request.is_compose else workload
+            names.update(_exposed_targets(old.secrets.values(), plain))
+    return sorted(names.difference(request.public))
+
+
+def _format_refusal(request: DeployRequest, names: Sequence[str], remedy: str) -> str:
+    entries = toml.format_value(list(names))
+    line = f"x-edge: {{ public: {entries} }}" if request.is_compose else f"public = {entries}"
+    return (
+        f"{join_truncated(names)} would be {PLAINTEXT_RISK}; {remedy}."
+        f" If it is no credential, add `{line}` at the top of the file"
+    )
 
 
 def restore_plaintext(request: DeployRequest, deployed: Deployment) -> DeployRequest:
@@ -119,7 +141,7 @@ def exposure_warnings(workloads: Iterable[Workload], before: Deployment) -> Iter
             yield warning_line(f"{workload.name}: {problem}; change the credentials")
 
 
-def _exposed_targets(targets: Collection[str], earlier: Workload) -> list[str]:
-    signed = {*earlier.files, *(SECRET_VARIABLE_PREFIX + each for each in earlier.env)}
-    signed |= {target for target, mount in earlier.mounts.items() if mount.file}
+def _exposed_targets(targets: Collection[str], plain: Workload) -> list[str]:
+    signed = {*plain.files, *(SECRET_VARIABLE_PREFIX + each for each in plain.env)}
+    signed |= {target for target, mount in plain.mounts.items() if mount.file}
     return [each.removeprefix(SECRET_VARIABLE_PREFIX) for each in targets if each in signed]

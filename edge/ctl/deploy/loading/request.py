@@ -55,6 +55,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Those of `given` that release 0.6.0 may have signed in plain text."""
     exposed: tuple[str, ...] = ()
     """What seems to hold a credential and is not encrypted, as ``public`` would name it."""
+    public: tuple[str, ...] = ()
+    """The file's ``public`` list."""
     closed_ports: tuple[tuple[str, str], ...] = ()
     """The workload and the mapping of each Compose port that internal networks keep closed."""
     local_folders: Mapping[str, LocalFolder] = {}
@@ -170,6 +172,7 @@ def build_request(
         given=parsed.given,
         guessed_secrets=parsed.optional_secrets,
         exposed=parsed.exposed,
+        public=parsed.public,
         closed_ports=parsed.closed_ports,
         local_folders=parsed.local_folders,
         project_folder=os.path.dirname(parsed.file),  # noqa: PTH120 - "" for the current folder

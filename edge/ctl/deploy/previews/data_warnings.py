@@ -1,4 +1,4 @@
-"""Warnings about data that a deploy would leave behind, expose or take over."""
+"""Warnings about data that a deploy would leave behind or take over."""
 
 from collections.abc import Collection, Iterator
 from itertools import combinations
@@ -16,13 +16,12 @@ from edge.util.text_utils import join_truncated, names_by_reason
 
 
 def add_data_warnings(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
-    """Return the deploy preview with warnings about data that could be lost or exposed."""
+    """Return the deploy preview with warnings about data that could be lost."""
     warnings = (
         *plan.warnings,
         *_abandoned_sites(inputs, plan.changes),
         *_waiting_replicas(inputs, plan.changes),
         *_nested(inputs),
-        *_unsealed(inputs),
         *_split(inputs.after, plan.changes),
     )
     return replace(plan, warnings=warnings)
@@ -112,18 +111,6 @@ def _nested(inputs: ImpactInput) -> Iterator[str]:
                         f"{workload.name}: {path} is a VOLUME of its image, so its data"
                         f" is in a separate volume and not in {volume.source}"
                     )
-
-
-def _unsealed(inputs: ImpactInput) -> Iterator[str]:
-    """Warn of variables and files that were secrets, and are now in plain text."""
-    sealed = {name: set(each.secrets.values()) for name, each in inputs.old_workloads.items()}
-    for workload in inputs.after.workloads:
-        plain = {*workload.files, *(f"${name}" for name in workload.env)}
-        if exposed := sorted(plain & sealed.get(workload.name, set())):
-            yield (
-                f"{workload.name}: {join_truncated(exposed)} was a secret, and this revision signs"
-                " it in plain text; list it under `secrets` to keep it encrypted"
-            )
 
 
 def _split(deployment: Deployment, changes: Collection[ReplicaChange]) -> Iterator[str]:

@@ -78,6 +78,19 @@ def test_is_refused_until_the_printed_line_is_added(site, case):
     assert "plain text" not in pending_defaults(site)
 
 
+def test_a_secret_does_not_become_a_plain_variable_by_accident(site):
+    file = Path("compose.yaml")
+    plain = f"{COMPOSE}    environment: {{ LICENCE: {VALUE} }}\n"
+    file.write_text(f"{plain}x-edge: {{ secret: [LICENCE] }}\n")
+    assert site.run("node approve n1") == site.run("node approve n2") == 0
+    assert site.run(f"deploy {file} --yes") == 0
+    file.write_text(plain)
+    assert site.run(f"deploy {file} --yes") == 1
+    assert not is_signed_in_plain_text(site)
+    file.write_text(f"{plain}x-edge: {{ public: [LICENCE] }}\n")
+    assert site.run(f"deploy {file} --yes") == 0
+
+
 def test_a_large_folder_is_searched_too(site):
     file = write("mounted-folder")
     Path("conf/table.txt").write_text("1,2,3\n" * 60_000)

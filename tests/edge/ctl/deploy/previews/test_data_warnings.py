@@ -61,12 +61,6 @@ def test_services_that_share_a_volume_across_devices_are_a_warning():
     assert len(warnings(*apart)) == 1
 
 
-def test_a_secret_that_becomes_plain_text_is_a_warning():
-    sealed = database(secrets={"note": "/app/note"})
-    plain = database(files={"/app/note": "the old password"})
-    assert any("/app/note" in each for each in warnings(plain, before=sealed))
-
-
 @pytest.mark.parametrize(("path", "count"), [("/data/pg", 1), ("/database", 0)])
 def test_a_volume_above_the_image_volume_is_a_warning(path, count):
     assert len(warnings(database(), image_volumes={"db": (path,)})) == count
