@@ -308,10 +308,14 @@ def _is_exempt(unit: RolloutReplica, ignored: Collection[str]) -> bool:
     return stops_nothing or unit.is_unaffected or unit.lacks_hardware or unit.slot in ignored
 
 
-def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, bool, int, str, int, str]:
+def _order(
+    scope: RolloutScope, unit: RolloutReplica
+) -> tuple[int, bool, bool, bool, int, str, int, str]:
     position = lot(scope.deployment, unit.node)
     return (
         unit.wave,
+        # A replica that waits for its data or its lease may never test the revision.
+        scope.is_default and unit.state == "waiting",
         unit.healthy,
         unit.is_leader,
         position,

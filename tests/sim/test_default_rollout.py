@@ -199,6 +199,16 @@ def test_revision_of_an_older_release_is_kept_and_doctor_names_the_default(world
     assert '"defaults"' in last_output(world)
 
 
+@pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
+def test_replica_that_cannot_start_holds_back_no_other_site(world) -> None:
+    web = SERVICE | {"every": "site", "failover": "strict"}
+    assert deploy(world, {"web": web}) == ExitCode.OK
+    holder = next(each.node for each in world.container_runs if each.node != "n3")
+    world.nodes["n1" if holder == "n2" else "n2"].cut_power()  # site a loses its quorum
+    assert deploy(world.run_for(30), {"web": web | NEW}) != ExitCode.OK
+    assert devices_that_started(world, 2) == ["n3"]
+
+
 def test_more_replicas_start_at_once(world) -> None:
     web = {"image": SERVICE["image"]}
     assert deploy(world, {"web": web}) == ExitCode.OK
