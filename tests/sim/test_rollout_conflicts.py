@@ -20,7 +20,7 @@ ON_FIRST = SERVICE | {"require": {"role": "db"}}
 
 @pytest.mark.parametrize("shared", [{}, {"volumes": ["data:/data"], "failover": "available"}])
 @pytest.mark.parametrize("world", [{"north": 2}], indirect=True)
-@edgectl.old_failover_modes()
+@edgectl.old_defaults("failover")
 def test_updated_device_takes_over_a_removed_replica_at_most_once(world, shared) -> None:
     old = SERVICE | {"prefer": {"role": "app"}} | shared
     assert deploy(world, {"old": old}, {}) == ExitCode.OK

@@ -115,7 +115,7 @@ def test_data_of_a_superseded_revision_fails_over_without_the_hub(world) -> None
     assert rows <= set(standby.storage.volumes["shop", "data"].files.rows)
 
 
-@edgectl.old_failover_modes()
+@edgectl.old_defaults("failover")
 def test_removed_workload_stops_when_an_existing_one_takes_its_volume(world) -> None:
     assert run(world, "node label n5 role=db") == ExitCode.OK
     plain = STRICT | {"require": {"role": "db"}}

@@ -21,6 +21,8 @@ from msgspec.structs import replace
 from edge.api.hub import HubStorage
 from edge.ctl import health_rows, main
 from edge.ctl.deploy.fitting import failover_modes
+from edge.ctl.deploy.planning import next_revision
+from edge.ctl.deploy.revisions import finished_jobs
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import credentials, trust_store
 from edge.ctl.home.contexts import Context
@@ -28,7 +30,7 @@ from edge.ctl.hub.http_client import Headers, HttpReply, HubConnection, parse_ad
 from edge.ctl.output.exits import exit_code_for
 from edge.ctl.registry.indexes import OciStartupConfig
 from edge.ctl.registry.resolver import ImageResolver
-from edge.documents import Document
+from edge.documents import Deployment, Document
 from edge.errors import EdgeError, Unreachable
 from edge.manifest.references import Reference
 from edge.model import Image
@@ -37,6 +39,7 @@ from edge.sim.simulation import Simulation
 from hub.api import hub_routes
 from hub.api.polling import LONG_POLL_REFRESH_INTERVAL
 from tests.sim.combined.hub_api import HUB_URL, SimApi
+from tests.sim.combined.script import OldDefault
 
 WAIT_PARAMETER = re.compile(r"[?&]wait=[^&]*")
 CHANGE_CHECK_INTERVAL = 0.25
@@ -227,14 +230,28 @@ def workstation(simulation: Simulation, on_accepted: Callable[[Document], None])
 
 
 @contextmanager
-def old_failover_modes() -> Iterator[None]:
-    """Make `edgectl` sign as release 0.6.0 does: ``available`` by default, and any written mode."""
-    with (
-        patch.object(failover_modes, "with_default_modes", lambda request, _: request),
-        patch.object(failover_modes, "count_voters", lambda *_: {}),
-        patch.object(failover_modes, "find_problem", lambda *_: ""),
-    ):
+def old_defaults(*names: OldDefault) -> Iterator[None]:
+    """Make `edgectl` sign as release 0.6.0 does, whose revisions devices must still run.
+
+    * ``failover``: the default is ``available``, and any written mode is accepted.
+    * ``jobs``: every revision repeats the run-once jobs.
+    * ``rollout``: without ``[rollout]``, all devices get a revision at once, and none rolls back.
+    """
+    with ExitStack() as stack:
+        for default, owner, name, replacement in (
+            ("failover", failover_modes, "with_default_modes", lambda request, _: request),
+            ("failover", failover_modes, "count_voters", lambda *_: {}),
+            ("failover", failover_modes, "find_problem", lambda *_: ""),
+            ("jobs", finished_jobs, "with_labels", lambda new, *_: _without_job_labels(new)),
+            ("rollout", next_revision, "_skips_default_rollout", lambda *_: True),
+        ):
+            if default in names:
+                stack.enter_context(patch.object(owner, name, replacement))
         yield
+
+
+def _without_job_labels(revision: Deployment) -> Deployment:
+    return replace(revision, workloads=finished_jobs.without_labels(revision.workloads))
 
 
 def _refuse_network(*address: object, **_: object) -> None:

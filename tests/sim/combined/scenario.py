@@ -5,7 +5,7 @@ over after all those changes.
 """
 
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 
@@ -317,8 +317,10 @@ def _without_corrected_causes(gaps: list[Gap]) -> list[Gap]:
 def started(script: Script) -> Iterator[CombinedRun]:
     """Yield a run that has begun all steps of a script, and can take more."""
     run = CombinedRun(script)
-    modes = edgectl.old_failover_modes() if script.has_old_modes else nullcontext()
-    with modes, edgectl.workstation(run.simulation, run.on_accepted):
+    with (
+        edgectl.old_defaults(*script.old_defaults),
+        edgectl.workstation(run.simulation, run.on_accepted),
+    ):
         try:
             for step in (Wait(at=DEPLOY_TIME), *script.steps):
                 run.perform(step)

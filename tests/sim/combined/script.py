@@ -4,7 +4,7 @@ A script file has one JSON object in each line: first the fleet, and then the st
 """
 
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 from msgspec import Struct
@@ -59,6 +59,7 @@ class Wait(_Line, frozen=True, kw_only=True, tag="wait"):
 
 
 Step = Command | Fault | Loss | Wait
+OldDefault = Literal["failover", "jobs", "rollout"]
 
 
 class Script(_Line, frozen=True, kw_only=True):
@@ -68,8 +69,8 @@ class Script(_Line, frozen=True, kw_only=True):
     roles: dict[str, str]
     """The label ``role`` of each device."""
     ends_with_power_cut: bool = True
-    has_old_modes: bool = False
-    """Whether `edgectl` signs failover modes as release 0.6.0 does, whatever the data."""
+    old_defaults: tuple[OldDefault, ...] = ()
+    """Where `edgectl` signs as release 0.6.0 does, because the script's fault needs that."""
     steps: tuple[Step, ...] = ()
 
 
