@@ -181,6 +181,10 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     awaits_only_sites: Annotated[
         bool, doc("the last wave waits only for sites' own windows and for busy applications")
     ] = False
+    can_stage_releases: Annotated[
+        bool,
+        doc("whether the devices at the deployment's sites accept a default rollout of a release"),
+    ] = False
     began_healthy: Annotated[bool, doc("all online replicas worked when it began")] = False
     stranded: Annotated[
         tuple[str, ...],

@@ -162,8 +162,7 @@ def release_fallback(newest: Deployment, *, is_done: bool, is_staged: bool = Fal
     """Return the rollback target of the next release, given whether ``newest`` passed its waves.
 
     Without rollout settings there is one only if the release ``is_staged`` by the default rollout.
-    Hubs and devices accept that, but `edgectl` does not sign it: a device that is downgraded to
-    release 0.6.0, or joins with it, would reject the revision and could not start its replicas.
+    Release 0.6.0 rejects that.
     """
     if newest.rollout is None and not is_staged:
         return 0

@@ -14,7 +14,8 @@ from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, seal
 from edge.conditions import UNVERIFIED_HARDWARE, UNVERIFIED_STOPPED
 from edge.documents import Deployment
 from edge.names import NodeName, Slot
-from edge.rollout.shapes import Rollout, Wave
+from edge.rollout.shapes import DEFAULT_ROLLOUT_FEATURE, Rollout, Wave
+from edge.site_features import TRANSITIONS_FEATURE
 from edge.status.rollout_status import ROLLED_BACK_PHASES
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.inputs import CurrentPlacement
@@ -67,7 +68,15 @@ def build_rollout_status(snapshot: RolloutSnapshot, name: str) -> RolloutRow | N
     if newest is None:
         return None
     progress = snapshot.find_rollout(newest)
-    return _rollout_row(snapshot, newest, progress, _replica_progress(snapshot, newest, progress))
+    row = _rollout_row(snapshot, newest, progress, _replica_progress(snapshot, newest, progress))
+    if newest.rollout or not newest.grant:
+        return row
+    sites = {each.site for each in row.units}
+    devices = (e for e in snapshot.fleet.statuses.values() if e.site in sites and not e.is_revoked)
+    # A device on trial, which may still return to 0.6.0, withholds the second feature.
+    features = {DEFAULT_ROLLOUT_FEATURE, TRANSITIONS_FEATURE}
+    is_upgraded = bool(sites) and all(features.issubset(each.features) for each in devices)
+    return structs.replace(row, can_stage_releases=is_upgraded)
 
 
 def decided_rollout_rows(snapshot: RolloutSnapshot) -> Iterator[RolloutRow]:

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.support import labs, mixed_releases, programs
+from tests.support import labs, mixed_releases
 from tests.support.labs import Lab, wait
 from tests.support.release_commits import RELEASE_0_6
 
@@ -75,25 +75,3 @@ def test_migrated_data_is_not_reopened_even_by_a_downgraded_device(lab, release)
     assert sorted(revisions(lab, "db").values()) == [1, 1, 2]
     lab.edgectl("rollout", "undo", "db", "--yes")
     assert set(revisions(lab, "db").values()) == {3}
-
-
-@pytest.fixture
-def upgraded_lab(tmp_path):
-    """Return a lab in which no other test has downgraded a device."""
-    with labs.lab(tmp_path, "--nodes", "1") as made:
-        yield made
-
-
-def test_downgraded_device_starts_the_release_of_a_deploy_key(upgraded_lab, release):
-    lab = upgraded_lab
-    key = lab.edgectl("deploy-key", "add", "ci").stdout.strip()
-    text = MANIFEST.format(name="shop", command=OLD, volumes="") + 'deploy_keys = ["ci"]\n'
-    lab.edgectl("deploy", lab.manifest("shop", text), "--yes")
-    pipeline = lab.environment | {"EDGE_DEPLOY_KEY": key}
-    words = ("release", "shop/web", "2")
-    done = programs.run(programs.EDGECTL, words, environment=pipeline, folder=lab.folder)
-    assert done.returncode == ExitCode.OK, done.stderr
-    mixed_releases.Mixed(lab=lab, old=release).downgrade("n1")
-    (lost,) = lab.containers("n1", "shop")
-    lab.run("n1", f"podman rm -f -t 0 {lost}")
-    wait(lambda: set(lab.containers("n1", "shop")) - {lost}, "release 0.6.0 to create it again")

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import ExitCode
 from edge.sim import fleet
 from tests.sim import canaries, commands
@@ -74,11 +75,13 @@ def test_replica_that_is_never_ready_fails_the_deploy(world) -> None:
 
 
 @pytest.mark.parametrize(("web", "expected"), [(EVERYWHERE, [1, 1, 1]), (STORES, [1, 1, 2])])
-def test_bad_release_with_a_rollback_target_stops_at_its_first_device(world, web, expected) -> None:
+def test_bad_release_of_a_deploy_key_stops_at_its_first_device(world, web, expected) -> None:
     canaries.add_deploy_key(world)
     assert deploy(world, {"web": web | {"deploy_keys": ["ci"]}}) == ExitCode.OK
     for device in world.nodes.values():
         device.containers.find_fault = lambda each: "crash" if each.version == 2 else ""
+    with open_fleet(None) as operator:
+        assert operator.hub.get_rollout_status("shop")[0].can_stage_releases
     assert canaries.release(world, fallback=1) == ExitCode.ROLLOUT_FAILED
     assert (len(devices_that_started(world, 2)), revisions()) == (1, expected)
 

@@ -23,12 +23,14 @@ def build_release(
     """Return the next revision, ready for the deploy key's signature."""
     newest = current.newest
     _check_rollout_can_be_replaced(fleet, current)
+    status = current.rollout or fleet.hub.get_rollout_with_encrypted_logs(newest.name)
+    is_staged = status is not None and status.can_stage_releases
     following = replace(
         newest,
         version=fleet.store.next_document_version(newest.stream),
         issued_at=fleet.now(),
         parent=fleet.ledger.heads[newest.stream].digest,
-        fallback=grants.release_fallback(newest, is_done=current.has_passed),
+        fallback=grants.release_fallback(newest, is_done=current.has_passed, is_staged=is_staged),
     )
     changes = with_failed_images_reverted(current, images, key.name)
     return grants.with_released_images(following, changes, fleet.operator_key.signer)

@@ -13,6 +13,7 @@ from edge.documents.upgrades import Release
 from edge.errors import ConfigError
 from edge.placement import volumes
 from edge.services import policy
+from edge.trust import grants
 from edge.upgrades import deadlines, debian_releases, releases
 from edge.upgrades.deadlines import SLOW_RESTART
 from edge.upgrades.releases import version_key
@@ -23,6 +24,7 @@ from edge.util.units import format_duration, format_size
 ARCHITECTURES = ("amd64", "arm64")
 LEASE_EXTENSION_SCHEMA = 12
 SYNC_GATE_VERSION = "0.5.0"
+STAGED_RELEASES_VERSION = "0.7.0.dev0"
 LIMITED_ROLLBACK_CAUSES = {
     "detected": "the firmware cannot count boot attempts",
     "possible": "if the firmware is U-Boot before 2025.07, it cannot count boot attempts",
@@ -153,6 +155,19 @@ def check_hub_version(hub: HubWord, offered: Iterable[Release]) -> None:
         if each.schema > hub.schema or version_key(each.version) > version_key(hub.version):
             problem = f"cannot upgrade devices to {each.version}: the hub is older ({hub.version})"
             raise ConfigError(f"{problem}; upgrade edge-hub first")
+
+
+def check_staged_releases(deployments: Iterable[Deployment], offered: Iterable[Release]) -> None:
+    """Raise `ConfigError` if a release would reject a revision that a deploy key has signed."""
+    first = version_key(STAGED_RELEASES_VERSION)
+    older = [each.version for each in offered if version_key(each.version) < first]
+    staged = sorted(e.name for e in deployments if grants.is_release(e) and e.has_default_rollout)
+    if older and staged:
+        problem = (
+            f"it cannot read the revision that a deploy key signed for {join_truncated(staged)}"
+        )
+        advice = "first deploy a change, or release an image, with an operator's key"
+        raise ConfigError(f"cannot install {older[0]}: {problem}; {advice}")
 
 
 class RebootInput(Struct, frozen=True, kw_only=True):

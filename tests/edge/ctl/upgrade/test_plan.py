@@ -59,6 +59,18 @@ def test_the_hub_must_not_be_older_than_a_release(hub, release, is_older):
         plan.check_hub_version(info, [builders.release(version=release)])
 
 
+@pytest.mark.parametrize(
+    ("version", "fallback", "is_refused"),
+    [("0.6.0", 1, True), ("0.6.0", 0, False), ("0.7.0.dev0", 1, False)],
+)
+def test_devices_do_not_return_to_a_release_that_rejects_a_revision(version, fallback, is_refused):
+    revision = replace(builders.deployment("web"), version=2, fallback=fallback)
+    offered = [builders.release(version=version)]
+    plan.check_staged_releases([revision], offered)
+    with pytest.raises(ConfigError) if is_refused else nullcontext():
+        plan.check_staged_releases([replace(revision, released={"web": "signed"})], offered)
+
+
 def fleet(nodes, **workload):
     row = ReplicaRow(
         deployment="web",
