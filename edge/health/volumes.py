@@ -127,7 +127,10 @@ def _tails(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
             advice = f"to keep such writes for longer, free disk space on {device.name}"
         else:
             summary += f"; they are in {listed} until the device needs the space"
-            advice = " && ".join(f"edgectl volumes backup {v} {k}.tar" for k, v in names.items())
+            advice = " && ".join(
+                f"edgectl volumes backup {full} {tail.deployment}-{volume}-{device.name}.tar"
+                for volume, full in names.items()
+            )
         is_over = not _lacks_current_copy(rows, device.site, tail.deployment, origin)
         severity: Severity = "uncertain" if is_over else "notice"
         subject = deployment_subject(name, device.site)

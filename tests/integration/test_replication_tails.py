@@ -124,7 +124,8 @@ def test_tail_notifies_with_the_command_that_exports_it(lab: Lab) -> None:
     for line in alert["advice"].split("&&"):
         *command, name = line.split()[1:]
         lab.edgectl(*command, str(lab.folder / name))
-    with tarfile.open(lab.folder / "left-diverged-1.tar") as archive:
+    (exported,) = lab.folder.glob("*-left-diverged-1-*.tar")
+    with tarfile.open(exported) as archive:
         (last,) = (each for each in archive if Path(each.name).name == "last")
         assert archive.extractfile(last).read() == b"first sale"
     rows = lab.rows("volumes")["volumes"]
