@@ -35,7 +35,9 @@ def waits_to_leave_strict(
     waiting = {}
     for name, replica in fencing.former_owners(fencing_input(current), places):
         slot = Slot(replica.slot)
-        versions = (replica.version, *(each.version for each in previous.get(slot, {}).values()))
+        # A member in transit is still unassigned, even if the rest of its group has arrived.
+        assigned = {} if slot in current.in_transit else previous.get(slot, {})
+        versions = (replica.version, *(each.version for each in assigned.values()))
         specs = (stored_spec(desired, slot, each) for each in versions)
         was_strict = all(each and each[1].failover == "strict" for each in specs)
         target = target_spec(desired, slot)
