@@ -10,12 +10,21 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.device import runtime
 from tests.sim import commands
-from tests.sim.commands import CRASH, REPLICATED, ROLLOUT, SERVICE, deploy, last_output, run
+from tests.sim.commands import (
+    AVAILABLE,
+    CRASH,
+    REPLICATED,
+    ROLLOUT,
+    SERVICE,
+    deploy,
+    last_output,
+    run,
+)
 
 pytestmark = pytest.mark.long
 world = commands.world
 TWO_SITES = pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
-DB = REPLICATED | {"every": "site", "serves": [5432]}
+DB = REPLICATED | AVAILABLE | {"every": "site", "serves": [5432]}
 WEB = SERVICE | {"every": "site", "needs": ["db"]}
 NEW_IMAGE = {"image": "registry.example/app:2"}
 
@@ -48,8 +57,8 @@ def test_old_notes_need_wide_output_but_host_access_and_unprotected_data_do_not(
 
 
 def test_plan_shows_a_note_that_the_change_makes_true_and_keeps_all_in_json(world):
-    assert deploy(world, {"db": REPLICATED}) == ExitCode.OK
-    write_shop({"db": REPLICATED, "web": SERVICE | {"failover": "strict"}})
+    assert deploy(world, {"db": REPLICATED | AVAILABLE}) == ExitCode.OK
+    write_shop({"db": REPLICATED | AVAILABLE, "web": SERVICE | {"failover": "strict"}})
     output = output_of(world.run_for(20), "plan shop.toml")
     assert ("lease" in output, "not a backup" in output) == (True, False)
     plan = json.loads(output_of(world, "plan shop.toml -o json"))
@@ -177,10 +186,10 @@ def test_ps_lists_one_workload_or_replica(world):
     "command", ["deploy shop.toml --yes", "node drain {0} --wait", "move shop/db.1 --to {1}"]
 )
 def test_a_standby_is_not_called_offline_just_after_a_restart_of_the_hub(world, command):
-    assert deploy(world, {"db": REPLICATED}) == ExitCode.OK
+    assert deploy(world, {"db": REPLICATED | AVAILABLE}) == ExitCode.OK
     primary = world.run_for(30).container_runs[-1].node
     (standby,) = world.nodes.keys() - {primary}
-    write_shop({"db": REPLICATED | NEW_IMAGE})
+    write_shop({"db": REPLICATED | AVAILABLE | NEW_IMAGE})
     world.hub.broker.reconnect(world.hub.broker.sessions[standby])
     world.network.cut_links([(standby, network.BROKER)])
     world.kernel.after(6.0, lambda: world.network.restore_links([(standby, network.BROKER)]))

@@ -10,15 +10,15 @@ from edge.sim.device import runtime
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
 from tests.sim import commands
-from tests.sim.combined import scenario, script
-from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run, run_later
+from tests.sim.combined import edgectl, scenario, script
+from tests.sim.commands import AVAILABLE, CRASH, ROLLOUT, SERVICE, deploy, run, run_later
 
 world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 STRICT = SERVICE | {"failover": "strict"}
 VOLUME = SERVICE | {"volumes": ["data:/data"]}
-REPLICATED = VOLUME | {"replicate": {"every": "10s", "failover_after": "0s"}}
+REPLICATED = VOLUME | AVAILABLE | {"replicate": {"every": "10s", "failover_after": "0s"}}
 
 
 @pytest.fixture(params=["rollback", "pause"])
@@ -134,7 +134,7 @@ def test_replica_needs_no_lease_after_a_failed_update_to_strict(world, rollout) 
 
 
 def test_replication_follows_the_settings_of_the_running_revision(world, rollout) -> None:
-    slow = VOLUME | {"replicate": {"every": "10m", "copies": 2, "failover_after": "10m"}}
+    slow = REPLICATED | {"replicate": {"every": "10m", "copies": 2, "failover_after": "10m"}}
     owner = fail_update(world, REPLICATED, slow, rollout=rollout)
     rows = set(world.nodes[owner].storage.volumes["shop", "data"].files.rows)
     world.run_for(15).nodes[owner].cut_power()
@@ -161,7 +161,9 @@ def test_replica_keeps_its_mode_until_the_rollout_reaches_it(world, base, old, n
 
 @pytest.mark.parametrize("failover", ["none", "available"])
 def test_replication_ends_with_the_rollback_of_its_revision(world, failover) -> None:
-    assert deploy(world, {"db": VOLUME | {"failover": failover}}) == ExitCode.OK
+    volume = "data:/data" if failover == "none" else "data:/data:cache"
+    old = SERVICE | {"volumes": [volume], "failover": failover}
+    assert deploy(world, {"db": old}) == ExitCode.OK
     unhealthy = REPLICATED | {"env": {"SIM_FAULT": "unhealthy"}}
     assert deploy(world, {"db": unhealthy}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
     world.run_for(60)
@@ -171,6 +173,7 @@ def test_replication_ends_with_the_rollback_of_its_revision(world, failover) -> 
 
 
 @pytest.mark.parametrize(("old", "new"), [("available", "none"), ("none", "available")])
+@edgectl.old_defaults("failover")
 def test_drain_moves_the_data_after_a_rollback(world, old, new) -> None:
     owner = fail_update(
         world, VOLUME | {"failover": old}, VOLUME | {"failover": new}, rollout=ROLLOUT
