@@ -38,8 +38,10 @@ RECOVERY_SECONDS = 10.0
 class Facts:
     """Follows one simulation."""
 
-    def __init__(self, simulation: Simulation) -> None:
+    def __init__(self, simulation: Simulation, *, repeats_jobs: bool = False) -> None:
         self.simulation = simulation
+        self.repeats_jobs = repeats_jobs
+        """Whether `edgectl` signs as release 0.6.0 does, so that every revision runs its jobs."""
         self.revisions = simulation.monitor.signed
         self.newest: dict[str, Deployment] = {}
         self.controls: dict[tuple[str, int], list[str]] = defaultdict(list)

@@ -129,6 +129,9 @@ class Allowance(StrEnum):
     NEED_PAUSED = (
         "a workload starts without a stopped dependency (guides/deploy.md#operating-hours)"
     )
+    JOB_NOT_REPEATED = (
+        "no program has changed since a job succeeded (guides/jobs.md#schedules-and-triggers)"
+    )
     NEED_TIMED_OUT = f"a started site has waited for a dependency as after a boot {UNDOCUMENTED}"
 
 

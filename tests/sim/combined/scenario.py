@@ -79,7 +79,7 @@ class CombinedRun:
                 seed=script.seed, sites=script.sites, labels=labels, deployments={}, duration=0.0
             )
         )
-        self.facts = Facts(self.simulation)
+        self.facts = Facts(self.simulation, repeats_jobs="jobs" in script.old_defaults)
         self.operator = Operator(self.facts)
         self.features: set[str] = set()
         self.script = replace(script, steps=())

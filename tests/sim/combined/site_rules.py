@@ -7,6 +7,7 @@ from edge.names import workload_of
 from edge.sim.device.runtime import ContainerRun
 from node.failover.loop import IDLE_POLL_INTERVAL
 from node.failover.readiness import DEPENDENCY_WAIT
+from tests.sim.combined.counted_runs import counted_revisions
 from tests.sim.combined.effects import REPORT_DELAY
 from tests.sim.combined.facts import Facts, may_have_paused, signed_at
 from tests.sim.combined.failures import Allowance, Rule
@@ -36,11 +37,25 @@ def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
         is_stopped |= may_have_paused(facts, needed, signed_at(revision), run.began_at)
         is_stopped |= any(_is_paused_by(facts, each, name, run) for each in later)
         excuses = {
+            Allowance.JOB_NOT_REPEATED: any(_has_counted_run(facts, e, name, run) for e in later),
             Allowance.NEED_PAUSED: is_stopped,
             Allowance.NEED_TIMED_OUT: _has_waited_after_stop(facts, run),
         }
         if not facts.is_excused(excuses):
             yield f"started before {name} was ready at its site"
+
+
+def _has_counted_run(
+    facts: Facts, revision: Deployment, name: str, dependant: ContainerRun
+) -> bool:
+    """Return whether a job had succeeded in an earlier revision, whose run counts for this one."""
+    needed = revision.workloads_by_name.get(name)
+    if needed is None or needed.run is None or signed_at(revision) > dependant.began_at:
+        return False
+    counted = counted_revisions(facts, revision, facts.devices[dependant.node].site)
+    return any(
+        _was_ready(facts, facts.revisions[revision.name, e], name, dependant) for e in counted
+    )
 
 
 def _is_paused_by(facts: Facts, revision: Deployment, name: str, dependant: ContainerRun) -> bool:
