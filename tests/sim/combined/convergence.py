@@ -11,7 +11,7 @@ from edge.model import Workload
 from edge.names import deployment_of, site_and_number, workload_of
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import invariants
-from tests.sim.combined import affected_sites
+from tests.sim.combined import affected_sites, default_rollout
 from tests.sim.combined.facts import PLACEHOLDER, Facts, is_bad, is_within_hours, signed_at
 from tests.sim.combined.failures import Allowance
 from tests.sim.combined.succession import is_same_replica
@@ -170,7 +170,8 @@ def _is_paused(facts: Facts, revision: Deployment) -> bool:
 
 def _lacks_canary(facts: Facts, revision: Deployment) -> bool:
     """Return whether the first sites have only unschedulable devices for a per-device workload."""
-    assert revision.rollout is not None
+    if revision.rollout is None:
+        return False  # the hub picks any online device
     sites = revision.rollout.waves[0].sites
     first = {name for name, each in facts.devices.items() if each.site in sites} - facts.revoked
     usable = facts.schedulable_devices()
@@ -190,9 +191,8 @@ def _is_spare(gap: Gap) -> bool:
 
 def _blue_green_pairs(facts: Facts, newest: Deployment, fallback: Deployment) -> Iterator[str]:
     """Yield the replicas whose old revision serves beside the new one until the promotion."""
-    assert newest.rollout is not None
     is_promoted = "promote" in facts.controls[newest.name, newest.version]
-    if newest.rollout.strategy != "blue-green" or is_promoted:
+    if newest.rollout is None or newest.rollout.strategy != "blue-green" or is_promoted:
         return
     for slot, workload in facts.slots(fallback):
         runs = [each for each in facts.running() if each.slot == slot]
@@ -210,8 +210,7 @@ def _left_at_earlier_revision(
     That revision moved them to their device, or served throughout a failed start-first update.
     A rollout that ``is_stalled`` by a fault or an infeasible replica has not reached the others.
     """
-    assert newest.rollout is not None
-    is_pause = newest.rollout.on_failure == "pause"
+    is_pause = newest.rollout is not None and newest.rollout.on_failure == "pause"
     reached = {each.slot for each in facts.runs(newest.name) if each.version == newest.version}
     allowed = {slot: facts.allowed_devices(slot, each) for slot, each in facts.slots(fallback)}
     for run in (each for each in facts.runs(newest.name) if each.is_running):
@@ -247,15 +246,16 @@ def _is_only_working_revision(facts: Facts, run: ContainerRun, newest: Deploymen
 
 
 def _was_rollout_interrupted(facts: Facts, revision: Deployment) -> bool:
+    if revision.rollout is None:
+        return False  # the manual lets no fault halt a default rollout for good
     sites = affected_sites.rollout_sites(facts, revision)
     return affected_sites.was_interrupted(facts, revision.name, sites, signed_at(revision))
 
 
 def _must_roll_back(facts: Facts, newest: Deployment, fallback: Deployment) -> bool:
     """Return whether a rollout has broken a working service, on a device without a fault."""
-    assert newest.rollout is not None
     since = signed_at(newest)
-    if newest.rollout.on_failure != "rollback":
+    if newest.rollout and newest.rollout.on_failure != "rollback":
         return False
     runs = [each for each in facts.runs(newest.name) if each.attempt is None]
     broken = {
@@ -266,7 +266,10 @@ def _must_roll_back(facts: Facts, newest: Deployment, fallback: Deployment) -> b
         if not any(since < at < each.began_at + ROLLBACK_SECONDS for at in facts.changed_at)
     }
     working = {e.slot for e in runs if e.ready_at + 5 < since < (e.ended_at or facts.now)}
-    return bool(broken & working) and not any(map(is_bad, fallback.workloads))
+    if not broken & working or any(map(is_bad, fallback.workloads)):
+        return False
+    is_paused = any(default_rollout.keeps_program(facts, newest, workload_of(e)) for e in broken)
+    return not facts.is_excused({Allowance.STARTED_ON_DATA: is_paused})
 
 
 def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:

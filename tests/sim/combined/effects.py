@@ -80,7 +80,7 @@ def _offline_excuses(
     offline = sites_of(facts, _awaited_devices(facts, slot, workload) & disturbed)
     return {
         Allowance.STALE_REPORT: not workload.run and any(map(facts.was_ready, unheard)),
-        Allowance.OFFLINE_DEVICE: facts.fallback(revision) and offline,
+        Allowance.OFFLINE_DEVICE: revision.rollout and facts.fallback(revision) and offline,
         Allowance.OFFLINE_REPLICA: "@" in slot
         and facts.allowed_devices(slot, workload) & disturbed,
         Allowance.OFFLINE_ELSEWHERE: changed_site and offline - {changed_site},

@@ -239,8 +239,8 @@ class Facts:
         return run.ready_at <= (run.ended_at or self.now) and not is_bad(self.workload(run))
 
     def fallback(self, revision: Deployment) -> Deployment | None:
-        """Return the rollback target of a staged rollout."""
-        return self.revisions.get((revision.name, revision.fallback)) if revision.rollout else None
+        """Return the rollback target of a written or a default rollout."""
+        return self.revisions.get((revision.name, revision.fallback))
 
     def slots(self, revision: Deployment) -> Iterator[tuple[str, Workload]]:
         """Yield the replicas that a revision asks for, apart from stopped ones; holds apply."""

@@ -88,6 +88,9 @@ class Allowance(StrEnum):
         "both revisions run until a promotion (guides/rollout-strategies.md#blue-green-deployments)"
     )
     SIGNER_REVOKED = "a rollout is blocked after a revocation (guides/rollout-strategies.md#waves)"
+    STARTED_ON_DATA = (
+        "a default rollout pauses (guides/default-rollout.md#a-program-that-has-started-on-data)"
+    )
     # Safety
     STARTS_EMPTY = "a replica without `replicate` has left its data (guides/volumes.md#placement)"
     BLUE_GREEN_VOLUME = "blue and green share a volume (reference/manifest.md#rollout-rules)"

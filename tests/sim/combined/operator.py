@@ -78,11 +78,11 @@ class Operator:
         """Resume the rollouts that this operator has paused, and promote those that need it."""
         for name, newest in self._facts.newest.items():
             actions = self._facts.controls[name, newest.version]
-            if newest.rollout is None or not newest.fallback or "abort" in actions:
+            if not newest.fallback or "abort" in actions:
                 continue
             if actions[-1:] == ["pause"]:
                 self.execute(Command(line=f"rollout resume {name}"))
-            elif "promote" not in actions and self._needs_promotion(newest):
+            elif newest.rollout and "promote" not in actions and self._needs_promotion(newest):
                 if newest.rollout.strategy != "blue-green":
                     self.rescues["rollout promote"] += 1
                 self.execute(Command(line=f"rollout promote {name}"))

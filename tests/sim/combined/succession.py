@@ -14,6 +14,7 @@ from edge.names import deployment_of, parts_of, workload_of
 from edge.rollout.replacement import container_spec
 from edge.sim.device.runtime import SLOW_STOP_SECONDS, ContainerRun
 from edge.sim.results import invariants
+from tests.sim.combined.default_rollout import keeps_program
 from tests.sim.combined.facts import Facts
 from tests.sim.combined.failures import Allowance, Limit, Rule
 
@@ -173,7 +174,9 @@ def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
             continue
         own = facts.revision(run).workloads_by_name[workload_of(run.slot)]
         later = [e for e in facts.history(volume.deployment) if e.version >= last.started_in]
-        is_rollback = any(_rolls_back_to(e, run.started_in) and facts.has_failed(e) for e in later)
+        failed = (each for each in later if facts.has_failed(each))
+        allowed = (each for each in failed if not _keeps_new_program(facts, each, last))
+        is_rollback = any(_rolls_back_to(each, run.started_in) for each in allowed)
         if is_rollback or facts.has_content(last, own):
             continue
         if not facts.is_excused(
@@ -181,6 +184,13 @@ def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
         ):
             opened = f"{_describe(run)} opened {volume} at {run.began_at:.1f} s"
             yield f"{Rule.OLD_REVISION}: {opened}, after {_describe(last)}"
+
+
+def _keeps_new_program(facts: Facts, failed: Deployment, writer: ContainerRun) -> bool:
+    """Return whether only `rollout abort` may start an old program on a container's data."""
+    is_aborted = "abort" in facts.controls[failed.name, failed.version]
+    is_own = writer.started_in == failed.version
+    return is_own and not is_aborted and keeps_program(facts, failed, workload_of(writer.slot))
 
 
 def _rolls_back_to(failed: Deployment, version: int) -> bool:
