@@ -1,4 +1,5 @@
 # An energy gateway at each customer. The guide is docs/guides/customers.md.
+# Needs a Modbus meter, a restic REST server in BACKUP_SERVER, and two backup secrets for each site.
 name: energy
 
 x-edge:
