@@ -425,7 +425,7 @@ def _replicas_on(
         if not _sick_reason(device, link):
             yield _with_device_state(view, row, device, candidates, is_reported=slot in reported)
         elif row.wanted or _may_have_process(status):
-            yield _with_sickness(row, device, status)  # the device may never forget the others
+            yield _with_sickness(view, row, device, status)  # it may never forget the others
 
 
 def _is_rolled_back(device: DeviceStatus, row: ReplicaRow) -> bool:
@@ -473,10 +473,15 @@ def _may_have_process(status: ReplicaStatus) -> bool:
     return status.state in LIVE_REPLICA_STATES or status.old_running
 
 
-def _with_sickness(row: ReplicaRow, device: DeviceStatus, status: ReplicaStatus) -> ReplicaRow:
+def _with_sickness(
+    view: FleetView, row: ReplicaRow, device: DeviceStatus, status: ReplicaStatus
+) -> ReplicaRow:
     assert device.sickness  # noqa: S101 - the caller has checked it
     is_kept = row.slot in device.kept_slots and not _is_in_doubt(device, status)
-    if is_kept and row.wanted in {0, row.revision}:
+    target = view.targets.deployments.get(row.deployment)
+    # A rollout assigns its revision to no sick device.
+    misses_update = target and target.has_default_rollout and 0 < row.wanted < target.version
+    if is_kept and row.wanted in {0, row.revision} and not misses_update:
         return row
     note = f"{row.node} is sick: {device.sickness.summary}"
     cause = conditions.create(conditions.SICK, sickness.cause_of(device.sickness))
