@@ -311,7 +311,7 @@ NO_TIMEOUT_FEATURE = "no-job-timeout"
 class Run(Value, frozen=True):
     """A job's trigger, retries and timeout.
 
-    Without a trigger, the job runs once per revision.
+    Without a trigger, the job runs once for each revision that changes a program.
     """
 
     at: Short = ""
@@ -361,7 +361,7 @@ class Run(Value, frozen=True):
 
     @property
     def is_once(self) -> bool:
-        """Return whether the job runs once per revision."""
+        """Return whether it is a run-once job, which has no trigger."""
         return not (self.at or self.called or self.is_function)
 
     @property

@@ -357,7 +357,7 @@ STORAGE_PARTS = {
         REPLICATION,
     ),
     "no-settings": Part(
-        10,
+        15,
         "PostgreSQL without settings, through failures, a drain, a rename and a bad revision",
         integration("no_settings"),
         ("node/failover", "edge/placement", "edge/ctl/deploy"),
