@@ -48,7 +48,7 @@ def test_a_replacement_restores_the_rest_and_reports_the_excluded_volume():
 
 def test_a_standby_keeps_an_excluded_volume():
     with backed_up_site(2, has_backup=False) as site:
-        deploy(site, ["clips"], 'replicate = { every = "10s" }')
+        deploy(site, ["clips"], 'replicate = { every = "10s" }\nfailover = "available"')
         site.wait_until(site.snapshots)
         site.wait(30)
         assert saved_volumes(site) == {"data"}

@@ -72,7 +72,8 @@ def test_move_cancels_a_slow_upload_and_its_target_makes_the_backup(monkeypatch)
 def test_a_local_copy_does_not_hide_the_loss_of_a_pairs_second_device(lost):
     with backed_up_site(2) as site:
         manifest = Path("shop.toml")
-        settings = 'replicate = { every = "10s", max_lag = "1m", failover_after = "10s" }\nserves'
+        settings = 'replicate = { every = "10s", max_lag = "1m", failover_after = "10s" }'
+        settings += '\nfailover = "available"\nserves'
         manifest.write_text(manifest.read_text().replace("serves", settings))
         site.operator.require("deploy shop.toml --yes")
         site.wait(40)

@@ -20,6 +20,7 @@ from tests.sim.canaries import (
     release,
     running,
 )
+from tests.sim.combined import edgectl
 from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run
 
 pytestmark = pytest.mark.long
@@ -98,6 +99,7 @@ def test_revision_that_is_healthy_but_has_not_passed_is_no_rollback_target(world
     assert running(world.run_for(20), "web") == [1, 1, 1]
 
 
+@edgectl.old_defaults("rollout")
 def test_deploy_warns_of_a_failing_rollback_target_until_it_is_undone(world) -> None:
     def warnings() -> int:
         lines = map(str, world.trace.lines)
@@ -114,6 +116,7 @@ def test_deploy_warns_of_a_failing_rollback_target_until_it_is_undone(world) -> 
     assert warnings() == 1
 
 
+@edgectl.old_defaults("rollout")
 def test_advised_undo_skips_stopped_and_failed_revisions(world) -> None:
     def advice() -> str:
         with open_fleet(None) as fleet:

@@ -303,7 +303,7 @@ ROWS = {
     ),
     "site-stop": Row(
         stop_of_a_site_holds,
-        mutation=("node.failover.stopped_replicas.held_replicas", lambda *_: frozenset()),
+        mutation=("edge.documents.SiteStop.stops", lambda *_: False),
         refusals=dict.fromkeys(NUMBERED_SHAPES, Refusal("stop", ExitCode.FAILURE, "every")),
     ),
     "rollback": Row(
