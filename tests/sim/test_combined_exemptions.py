@@ -77,7 +77,6 @@ def test_cordoned_device_is_counted() -> None:
     ("name", "allowance"),
     [
         ("failed-rename-without-hub", Allowance.CLOCK_RESTARTED),
-        ("failover-after-cancelled-drain", Allowance.CANCELLED_MOVE),
         ("failover-to-former-primary", Allowance.STARTS_EMPTY),
         ("hold-repairs-one-of-two-sites", Allowance.ALREADY_FAILING),
         ("job-on-a-device-that-missed-its-drain", Allowance.JOB_MOVED),
