@@ -27,10 +27,10 @@ FOREGROUND = ("integration",)
 BACKGROUND = (
     "_format",
     "lint",
-    *(f"_unit {folder} {PLAIN_ASSERTS}" for folder in UNIT_SHARDS[:2]),
+    *(f"_unit {folder} {PLAIN_ASSERTS}" for folder in UNIT_SHARDS[:3]),
     f"_unit tests {PLAIN_ASSERTS} " + " ".join(f"--ignore={folder}" for folder in UNIT_SHARDS),
     "types",
-    *(f"_unit {folder} {PLAIN_ASSERTS}" for folder in UNIT_SHARDS[2:]),
+    *(f"_unit {folder} {PLAIN_ASSERTS}" for folder in UNIT_SHARDS[3:]),
     "_sim",
     "docs",
     "arch",
