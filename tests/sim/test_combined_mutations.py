@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from edge.tools.ctl.waiting.drain import Drain
 from edge.tools.ctl.waiting.operation import Progress
@@ -50,4 +51,4 @@ SCRIPTS: dict[Mutation, str] = {
 def test_campaign_finds_a_past_fault(monkeypatch, mutate: Mutation, name: str) -> None:
     """`test_stored_script_passes` plays the same script without the fault."""
     mutate(monkeypatch)
-    assert scenario.play(script.load_stored(name)).problems
+    assert scenario.play(replace(script.load_stored(name), expect=())).problems

@@ -8,15 +8,17 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from tests.sim.combined import minimiser, scenario, script, seeds
+from tests.sim.combined import layouts, minimiser, scenario, script, seeds
 from tests.sim.combined.convergence import Cause
-from tests.sim.combined.failures import UNDOCUMENTED, Allowance, Limit
+from tests.sim.combined.failures import UNDOCUMENTED, Allowance, Limit, Rule, rule_of
 from tests.sim.combined.script import Command, Fault, Script
 from tests.sim.enumeration.cases import FLEET
 from tests.sim.enumeration.transitions import DATABASE, OLD, ROLLING, STRICT, WEB, deploy
 
 pytestmark = pytest.mark.timeout(600)
 ROOT = Path(__file__).parents[2]
+UNEXPLAINED_SCRIPTS = 87
+"""The scripts from before `why` and `expect`. This number only goes down."""
 
 
 def test_each_exemption_names_a_section_of_the_manual() -> None:
@@ -29,6 +31,36 @@ def test_each_exemption_names_a_section_of_the_manual() -> None:
         headings = re.findall(r"^#+ (.*)", (ROOT / "docs" / page).read_text(), re.MULTILINE)
         anchors = {each.lower().replace(",", "").replace(" ", "-") for each in headings}
         assert anchor in {"", *anchors}, exemption
+
+
+def test_new_scripts_state_their_purpose_and_events() -> None:
+    paths = [*script.STORED_SCRIPTS.glob("*.jsonl"), *script.UNFIXED_SCRIPTS.glob("*.jsonl")]
+    scripts = {path.stem: script.load(path) for path in paths}
+    unexplained = [name for name, each in scripts.items() if not (each.why and each.expect)]
+    assert not [name for name in unexplained if layouts.has_layout_edit(scripts[name])]
+    assert len(unexplained) <= UNEXPLAINED_SCRIPTS, "a new script needs `why` and `expect`"
+    assert len(unexplained) == UNEXPLAINED_SCRIPTS, "lower the number"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("expect", "missed"),
+    [
+        (("signed shop revision 1", "n1 started shop/db.1 revision 1"), ""),
+        (("started shop/db.1", "last power cut", "n1 kill", "takeover shop/db.1"), ""),
+        (("started shop/db.1", "signed shop"), "signed shop"),
+        (("signed shop", "signed shop"), "signed shop"),
+        (("n2 started shop/db.1",), "n2 started shop/db.1"),
+        (("started shop/db",), "started shop/db"),
+        (("n1 kill",), "n1 kill"),
+    ],
+)
+def test_script_fails_unless_its_events_occur_in_order(expect, missed: str) -> None:
+    steps = (deploy(db=OLD | STRICT),)
+    played = replace(FLEET, steps=steps, expect=expect, ends_with_power_cut=True)
+    problems = scenario.play(played).problems
+    assert len(problems) == bool(missed)
+    assert all(each.startswith(f"{Rule.MISSED_EVENT}: no `{missed}`") for each in problems)
 
 
 def test_minimiser_keeps_only_what_the_failure_needs() -> None:
@@ -61,7 +93,7 @@ def test_enumeration_resumes_from_its_results(tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", sorted(each.stem for each in script.STORED_SCRIPTS.iterdir()))
+@pytest.mark.parametrize("name", script.stored_names())
 def test_stored_script_passes(name: str) -> None:
     assert not scenario.play(script.load_stored(name)).problems
 
@@ -70,7 +102,10 @@ def test_stored_script_passes(name: str) -> None:
 def test_unfixed_scripts_still_fail() -> None:
     """Once its known issue is fixed, move a script to scripts/. The folder may be absent."""
     paths = sorted(script.UNFIXED_SCRIPTS.glob("*.jsonl"))
-    assert not [each.stem for each in paths if not scenario.play(script.load(each)).problems]
+    for path in paths:
+        rules = set(map(rule_of, scenario.play(script.load(path)).problems))
+        assert rules, path.stem
+        assert Rule.MISSED_EVENT not in rules, path.stem
 
 
 @pytest.mark.long

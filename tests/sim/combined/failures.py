@@ -29,6 +29,8 @@ class Rule(StrEnum):
     WRONG_START = "wrong start"
     DISRUPTION = "disruption"
     BUSY_LOOP = "busy loop"
+    MISSED_EVENT = "missed event"
+    """A script no longer produces the situation that it was stored for."""
 
 
 MINOR_RULES = {
@@ -40,6 +42,7 @@ MINOR_RULES = {
     Rule.WRONG_START,
     Rule.DISRUPTION,
     Rule.BUSY_LOOP,
+    Rule.MISSED_EVENT,
 }
 """Every other failure is of class A, and so is a crash."""
 

@@ -63,6 +63,10 @@ OldDefault = Literal["failover", "jobs", "rollout"]
 
 
 class Script(_Line, frozen=True, kw_only=True):
+    why: str = ""
+    """One sentence with the situation that a stored script exists for."""
+    expect: tuple[str, ...] = ()
+    """The events that must occur in this order; see `expectations`."""
     seed: int
     """Decides the simulator's delays, and the victim of the last power cut."""
     sites: dict[str, int]
@@ -83,6 +87,10 @@ def load(path: Path) -> Script:
     fleet, _, rest = path.read_bytes().partition(b"\n")
     steps = msgspec.json.Decoder(Step).decode_lines(rest)
     return replace(msgspec.json.decode(fleet, type=Script), steps=tuple(steps))
+
+
+def stored_names() -> list[str]:
+    return sorted(each.stem for each in STORED_SCRIPTS.glob("*.jsonl"))
 
 
 def load_stored(name: str) -> Script:
