@@ -232,13 +232,13 @@ class StatusReporter:
         )
 
     async def _list_volumes(self) -> tuple[StoredVolume, ...]:
-        return await self._daemon.runtime.volumes(self._agent.ledger.deployments.values())
+        return await self._daemon.runtime.volumes(self._agent.ledger.site_revisions.values())
 
     async def _read_volumes(self) -> tuple[VolumeStatus, ...] | None:
         observed = self._agent.observed
         secrets = self._agent.device.secret_versions()  # a seed may include secrets
         return await self._volumes.read(
-            self._agent.ledger.deployments,
+            self._agent.ledger.site_revisions,
             {slot: place.term for slot, place in self._agent.assigned.items()},
             observed.containers,
             activity=({each.id for each in observed.containers}, observed.statuses, secrets),
@@ -250,7 +250,7 @@ class StatusReporter:
         replication = self._services.replication.loaded
         if replication and replication.coordinator.is_replacing(removed.deployment, removed.volume):
             return  # a migration must not run again on data that an operator has just restored
-        deployment = self._agent.ledger.deployments.get(removed.deployment)
+        deployment = self._agent.ledger.site_revisions.get(removed.deployment)
         workloads = deployment.workloads if deployment else ()
         for job in volumes.volume_init_jobs(workloads, removed.volume):
             self._daemon.reconciler.core.runs.forget_job_runs(removed.deployment, job)

@@ -187,6 +187,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "updated": EventKind(
         "device", "A service began to run another revision, in an update or a rollback."
     ),
+    "switching": EventKind("device", "A device has accepted the layout switch of its site."),
     "upgrade failed": EventKind("both", "An upgrade of a device or of the hub was rolled back."),
     "upgraded": EventKind("device", "An upgrade passed its health gate and was committed."),
     "upgrading": EventKind("device", "A device is switching to another release."),

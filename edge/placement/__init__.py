@@ -20,7 +20,7 @@ really moves. Start reading at `assignment.assign`; `views` has its view of a de
 - `revision_changes`: whether an update changes a replica, as one device runs it.
 - `takeover_order`: which device takes a replica over first.
 
-`layout_edits` has the rules that apply only after a rename or a similar edit.
+`layouts` has the rules for a rename, or a change of a workload's failover mode, volumes or group.
 """
 
 from edge.placement.colocation import Request, ask

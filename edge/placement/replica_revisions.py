@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.documents import Deployment, PlanSlot
+from edge.documents import Deployment, Plan, PlanSlot
 from edge.model import Workload
 from edge.names import deployment_of, parts_of, workload_of
 from edge.placement import colocation, slot_kinds
@@ -126,16 +126,6 @@ def is_superseded(version: int, newest: Deployment | None) -> bool:
     return newest is not None and is_outgoing(version, newest) and version != newest.fallback
 
 
-def oldest_accepted(newest: Deployment) -> int:
-    """Return the number of the oldest revision that a device accepts from its failover plan.
-
-    That is normally the rollback target of ``newest``. If sites can delay their updates, a
-    neighbour may be far behind, so the result is 1. This is safe, because a takeover starts an old
-    revision only if a neighbour has recorded that the replica ran that revision.
-    """
-    return 1 if newest.fallback and newest.lets_sites_wait else newest.fallback
-
-
 def superseded_in_plan(
     entries: Iterable[PlanSlot], newest: Mapping[str, Deployment]
 ) -> set[tuple[str, int]]:
@@ -146,3 +136,23 @@ def superseded_in_plan(
     """
     planned = {(deployment_of(each.slot), each.version) for each in entries}
     return {(name, each) for name, each in planned if is_superseded(each, newest.get(name))}
+
+
+def old_revisions_in_plan(
+    plan: Plan | None, newest: Mapping[str, Deployment]
+) -> set[tuple[str, int]]:
+    """Return the revisions that a site's plan names, besides the newest and its rollback target.
+
+    Devices store them. That is safe, because a device starts such a revision only if it is that of
+    its site, or a neighbour has recorded that the replica ran it.
+    """
+    if plan is None:
+        return set()
+    named = {(deployment_of(each.slot), each.version) for each in plan.slots}
+    for switch in plan.switches:
+        named.update((switch.deployment, each) for each in (switch.revision, *switch.sources))
+    return {
+        (name, version)
+        for name, version in named
+        if name in newest and version < newest[name].version and version != newest[name].fallback
+    }

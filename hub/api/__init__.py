@@ -13,6 +13,4 @@ this one; for example, `hub.intake` decides whether a submitted document is acce
   polls.
 - `server` and `connections` accept the connections.
 - `packages` finds the Debian packages, and `blob_maintenance` maintains the blob store.
-
-`layout_edits` has the parts of responses that appear only during a rename or a similar edit.
 """

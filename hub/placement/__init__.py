@@ -21,5 +21,7 @@ there, given what the devices run and report. `hub.rollouts` chooses its revisio
 - `gateways`: which device links its site to other sites.
 - `changes`: the explanation of a move, for events.
 
-`layout_edits` has the rules that apply only after a rename or a similar edit.
+A site whose layout differs from the newest revision's is scheduled from its own revision
+(`site_revisions`), until `switch_gate` lets `switches` change it. `remounts` and `new_volumes`
+handle the volumes that an edit adds.
 """

@@ -5,7 +5,8 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from edge.model import ReplicaPlace
-from edge.names import NodeName, Slot, deployment_of, workload_of
+from edge.names import NodeName, Slot, workload_of
+from hub.placement import moves
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement, PreviousPlacements, target_spec
 
 
@@ -31,7 +32,7 @@ def finished_runs(
 
 def _may_start_elsewhere(desired: DesiredPlacement, slot: Slot) -> bool:
     """Return whether a removed replica is a run-once job that may return on another device."""
-    deployment = desired.deployments.get(deployment_of(slot))
+    deployment = moves.revision_of(desired.deployments, slot)
     job = deployment.workloads_by_name.get(workload_of(slot)) if deployment else None
     return bool(job and job.run and job.run.is_once) and "@" not in slot
 

@@ -13,12 +13,11 @@ a device, belong in `edge.rollout`. Start reading at `manager.advance_all_rollou
 - `budget`: which replicas may be updated now, within the disruption limits.
 - `delays`: which replicas wait for their site's window, or for a busy application.
 - `lagging_sites`: how a site that has missed revisions catches up, and rolls back.
+- `site_switches`: which sites' turn it is to switch their layout.
 - `failures`: whether a failure counts against the new revision.
 - `workload_canaries`, `moved_canaries`: which further replicas act as canaries.
 - `empty_waves`: which replica moves into a wave that has lost its own.
 - `health_reports`: which signed reports a device gets as proof that it may update or roll back.
 - `secret_rotation`: when each device gets the new values of secrets.
 - `events`, `outcomes`: the events of a rollout, and the record of rolled-back revisions.
-
-`layout_edits` has the rules that apply only after a rename or a similar edit.
 """

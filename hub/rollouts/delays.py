@@ -59,6 +59,8 @@ def find_delays(inputs: RolloutInput) -> Delays:
             delays[unit.slot] = reported_delay(unit, times)
         elif _is_due(inputs, unit) and (at := times.earliest_update_time(unit)) != inputs.now:
             delays[unit.slot] = Delay(cause=WINDOW_HOLD, opens_at=at)
+        elif unit.site_delay and _is_due(inputs, unit):
+            delays[unit.slot] = Delay(cause=unit.site_delay)
     for unit in units:  # a new replica has no window, but waits for its dependencies
         if _is_delayed_by_device(inputs, unit) or _is_due(inputs, unit):
             for needed in filter(delays.__contains__, unit.needs):

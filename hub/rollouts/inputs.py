@@ -1,6 +1,6 @@
 """The input of a rollout: the deployment's revisions, and a snapshot of the fleet."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from msgspec import Struct, field
 
@@ -13,6 +13,7 @@ from edge.rollout.shapes import Rollout
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 from hub.placement.inputs import CurrentPlacement
+from hub.placement.switch_gate import SiteWait
 
 ReplicaOnDevice = tuple[str, str]
 """A replica ID, and the name of a device that reports running the replica."""
@@ -48,10 +49,6 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
         """
         return replica_spec(slot, version, self.superseded, self.previous)
 
-    def is_in_superseded_revision(self, slot: str, version: int) -> bool:
-        """Return whether ``version`` is a superseded revision that has this replica."""
-        return replica_spec(slot, version, self.superseded) is not None
-
 
 class FleetSnapshot(Struct, frozen=True, kw_only=True):
     """A snapshot of the fleet for rollouts, with cached lookups in devices' status reports."""
@@ -63,6 +60,10 @@ class FleetSnapshot(Struct, frozen=True, kw_only=True):
     presence_known_at: float = 0.0
     """When a restarted hub will know which devices are online."""
     unplaced: tuple[Unplaced, ...] = ()
+    switching: Container[moves.SiteKey] = frozenset()
+    """The sites that must switch their layout to get a deployment's scheduled revision."""
+    site_waits: Mapping[moves.SiteKey, SiteWait] = field(default_factory=dict)
+    """Why some of them may not yet."""
     _reports: dict[str, ReportedReplicas] = field(default_factory=dict)
     _runs: dict[tuple[str, int], list[ReplicaOnDevice]] = field(default_factory=dict)
 

@@ -28,7 +28,7 @@ def select_replicas_to_catch_up(inputs: RolloutInput, *, is_updating: bool) -> U
     if not (due or memory.catching_up):
         return UpdateSelection()
     # Only a rollout of the new revision orders the replacement of one workload by another.
-    excluded = {unit.site for unit in scope.units if unit.replaces or unit.is_withheld}
+    excluded = {unit.site for unit in scope.units if unit.replaces}
     is_limited = budget.max_unavailable(inputs.rollout, scope) < len(scope.units)
     if (is_updating and is_limited) or not inputs.knows_online_devices:
         due.clear()

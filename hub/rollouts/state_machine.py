@@ -379,7 +379,7 @@ def _forward_revision(inputs: RolloutInput, unit: RolloutReplica, budget: Update
     for version in (unit.running, unit.assigned):
         if version not in {0, scope.version}:
             return version
-    return scope.fallback if unit.can_roll_back and not unit.is_withheld else 0
+    return scope.fallback if unit.can_roll_back else 0
 
 
 def _result(

@@ -73,7 +73,7 @@ class BackupManager(OptionalService):
         self._targets = ordered
         slots = {each.slot for each in ordered}
         self._delays = {k: v for k, v in self._delays.items() if k in slots}
-        newest = self._agent.ledger.deployments.values()
+        newest = self._agent.ledger.site_revisions.values()
         revisions = (*newest, *self._agent.revisions.values())
         self._store.keep_deployments({each.name for each in revisions})
         cached = {each.name for each in newest if backups.find_owner(each.workloads)}

@@ -41,7 +41,7 @@ def _replica_state(place: ReplicaPlace, status: ReplicaStatus | None, agent: Age
     has_failed_here = any((e.deployment, e.version) == key for e in rollouts.failures())
     if key in agent.intake.rejected_revisions or (has_failed_here and assigned == place.version):
         return "failed"  # there is no revision to roll back to
-    newest = agent.ledger.deployments.get(place.deployment)
+    newest = agent.ledger.site_revisions.get(place.deployment)
     is_aborted = newest is not None and rollouts.revision_change_conditions().is_aborted(newest)
     has_failed = has_failed_here or is_aborted or rollouts.proofs.any_device_reported_failure(*key)
     if is_switching or assigned == place.version:

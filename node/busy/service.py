@@ -97,7 +97,7 @@ class BusyService(OptionalService):
 
     def _step(self, start_task: StartTask, now: float) -> None:
         agent = self._agent
-        requests = sorted({*agent.update_requests, *agent.rotation_requests})
+        requests = sorted(agent.restart_requests())
         holds: dict[RestartRequest, Blocker | None] = {}
         self._track_starts(now)
         for request in requests:
@@ -250,7 +250,7 @@ class BusyService(OptionalService):
         """
         agent = self._agent
         reason, _, slot = key.partition(" ")
-        newest = agent.ledger.deployments.get(deployment_of(slot))
+        newest = agent.ledger.site_revisions.get(deployment_of(slot))
         if reason != "update" or newest is None or slot not in agent.assigned:
             return False
         local = (each for each in agent.assigned.values() if each.deployment == newest.name)

@@ -11,7 +11,8 @@
   answer.
 * `report` builds the status report for the hub.
 * `missed_revisions` infers that a replica without a revision record was updated elsewhere.
-* `layout_edits` has the special cases.
+* `site_layouts` chooses the site's revision, `switch_checks` verifies a switch to another layout,
+  and `switch_readiness` prepares for one.
 
 `node.reconcile.holds` decides whether a desired replica may start.
 """

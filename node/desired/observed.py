@@ -32,6 +32,8 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     """The replicas that are to stop, but keep serving until their dependants have stopped."""
     standby_volumes: Mapping[str, bool] = {}
     """Standby replica ID → whether its image has unmounted `VOLUME` paths, once it is pulled."""
+    cleared: Mapping[str, int] = {}
+    """Deployment → the number of the switch whose old containers are all gone."""
     is_complete: bool = False
     """False until Podman has been asked for the first time."""
 

@@ -32,7 +32,7 @@ from edge.documents import (
 )
 from edge.errors import WireError
 from edge.model import ReplicaStatus
-from edge.placement.replica_revisions import oldest_accepted, superseded_in_plan
+from edge.placement.replica_revisions import old_revisions_in_plan
 from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, authority, judge
 
 REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
@@ -219,14 +219,14 @@ class DocumentVerifier(Struct, kw_only=True):
     def _is_old_revision_needed(self, document: Document) -> bool:
         """Return whether a document is an older revision that this device must still accept.
 
-        It must if that is the rollback target, or if the failover plan shows a replica at it.
+        It must if that is the rollback target, or if the failover plan names it.
         """
         if not isinstance(document, Deployment):
             return False
         newest = self.ledger.deployments.get(document.name)
-        if newest is None or not 0 < oldest_accepted(newest) <= document.version < newest.version:
+        if newest is None or document.version >= newest.version:
             return False
-        planned = superseded_in_plan(self.ledger.plan_slots, self.ledger.deployments)
+        planned = old_revisions_in_plan(self.ledger.plan, self.ledger.deployments)
         return document.version == newest.fallback or (document.name, document.version) in planned
 
     def _is_allowed_kind(self, verdict: Accepted | Known) -> bool:
@@ -255,13 +255,12 @@ def _scratch_ledger(ledger: Ledger) -> Ledger:
 
 
 def _ledger_before_rollbacks(ledger: Ledger) -> Ledger:
-    """Return a copy of the verified documents that also accepts older rollback revisions."""
+    """Return a copy of the verified documents that also accepts older revisions."""
     heads = dict(ledger.heads)
     for deployment in ledger.deployments.values():
         head = ledger.head(deployment.stream)
-        if deployment.fallback and head is not None:
-            before = (oldest_accepted(deployment) - 1,)
-            heads[deployment.stream] = Head(counter=before, digest=head.digest, scope=head.scope)
+        if head is not None:
+            heads[deployment.stream] = Head(counter=(0,), digest=head.digest, scope=head.scope)
     return replace(ledger, heads=heads)
 
 

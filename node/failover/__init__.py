@@ -34,6 +34,5 @@ What else the devices of a site exchange:
 * `leaders`: which replica of a workload with ``leader`` leads, by the rules of `node.leader`.
 
 `guarded_containers` has a container killed when its lease expires, and `reporting` has the events
-and the status. `layout_edits` acts only when an update renames a replica or changes its failover
-mode.
+and the status. `barrier` holds a layout switch's new replicas until the old ones have stopped.
 """

@@ -40,7 +40,6 @@ def run_grouped_failover(
     for first, slots in groups.items():
         if owner := ownership.owners.get(first):
             ownership.owners.update(dict.fromkeys(slots, owner))
-    ownership.restore_dormant_terms()
     ownership.versions |= versions
     ownership.ended |= ended
     conflicts.record_claimed_revisions(ownership, conflicts.collect_ownership_claims(inputs))
@@ -70,8 +69,6 @@ def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None
     The first replica may differ between revisions. If an operator removed any replica of the group
     from its device, the whole group has no owner.
     """
-    if dormant := [ownership.dormant[slot] for slot in slots if slot in ownership.dormant]:
-        ownership.dormant[slots[0]] = max(dormant)
     recorded = [ownership.owners[slot] for slot in slots if slot in ownership.owners]
     if not recorded:
         return

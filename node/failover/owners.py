@@ -5,7 +5,7 @@ failover plan or assignments, a neighbour's claim, or this device's own takeover
 device's votes for leases, are on disk before they are acted on.
 """
 
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 
 import msgspec
 from msgspec import Struct, field
@@ -61,9 +61,6 @@ class OwnershipTable(Struct):
     ended: dict[Slot, int] = field(default_factory=dict)
     """Job replica ID → the last finished run that its owner announced; outlasts that owner."""
 
-    dormant: dict[Slot, int] = field(default_factory=dict)
-    """Replica ID → the last term of a replica that still exists, but no longer fails over."""
-
     confirmed: dict[Slot, int] = field(default_factory=dict)
     """``strict`` replica ID → its term before this device began to ask for a higher one.
 
@@ -80,7 +77,6 @@ class OwnershipTable(Struct):
             awaited={**self.awaited},
             versions={**self.versions},
             ended={**self.ended},
-            dormant={**self.dormant},
             confirmed={**self.confirmed},
         )
 
@@ -93,29 +89,8 @@ class OwnershipTable(Struct):
                 self.owners[slot] = before.owners[slot]
             if slot in before.since:
                 self.since[slot] = before.since[slot]
-            if slot in before.dormant:
-                self.dormant[slot] = before.dormant[slot]
             if slot in before.confirmed:
                 self.confirmed[slot] = before.confirmed[slot]
-
-    def owners_to_save(self) -> dict[Slot, ReplicaOwner]:
-        """Return the owners, and each dormant term as an entry without a device."""
-        unowned = {slot: ReplicaOwner(device="", term=term) for slot, term in self.dormant.items()}
-        return unowned | self.owners
-
-    def keep_dormant_terms(self, movable: Container[Slot], exists: Callable[[Slot], bool]) -> None:
-        """Save in `dormant` the terms (takeover counts) of replicas that no longer fail over.
-
-        They are needed if failover is switched on again. ``movable`` has the replicas that still
-        fail over. A saved term is dropped once ``exists`` returns False for its replica.
-        """
-        ended = {slot: each.term for slot, each in self.owners.items() if slot not in movable}
-        self.dormant = {slot: term for slot, term in (self.dormant | ended).items() if exists(slot)}
-
-    def restore_dormant_terms(self) -> None:
-        """Restore the saved terms (takeover counts) of replicas whose failover is on again."""
-        for slot in self.dormant.keys() & self.owners.keys():
-            self.raise_term(slot, max(self.current_term(slot), self.dormant.pop(slot)))
 
     def last_revisions(self, slots: Iterable[Slot], planned: Mapping[Slot, int]) -> dict[Slot, int]:
         """Return the revision that each replica last ran, from gossip or else the failover plan."""

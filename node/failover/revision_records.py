@@ -57,8 +57,8 @@ class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
     """The revision in the failover plan when the owner last announced this record."""
     failed: Counter = 0
     """The deployment's last revision that an owner had to roll back."""
-    pinned: Counter = 0
-    """The owner's revision if an update has switched failover off (`layout_edits.pinning`)."""
+    unused: Counter = 0
+    """Keeps the position of the later fields for release 0.6.0, which reads this one."""
     passed: Counter = 0
     """The revision if it has passed the rules in ``fail_on``, which then do not judge it again."""
     previous: Counter = 0

@@ -73,7 +73,7 @@ class FailoverStateSaver:
     def _is_deleted(self, slot: Slot) -> bool:
         """Return whether an operator has deleted a workload, or its whole deployment."""
         ledger = self.agent.ledger
-        if newest := ledger.deployments.get(deployment_of(slot)):
+        if newest := ledger.site_revisions.get(deployment_of(slot)):
             return workload_of(slot) not in newest.workloads_by_name
         return deployment_of(slot) in ledger.deleted_at
 

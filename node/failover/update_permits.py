@@ -125,7 +125,7 @@ class UpdatePermitExchange(Struct, kw_only=True):
         )
 
     def _permit_input(self, inputs: PermitExchangeInput) -> UpdatePermitInput:
-        deployments = self.agent.ledger.deployments
+        deployments = self.agent.ledger.site_revisions
         places = self.agent.assigned
         leaders = self.agent.site_decision.leaders
         stuck = (name for name, each in leaders.items() if each.is_stuck and each.device)
@@ -140,7 +140,7 @@ class UpdatePermitExchange(Struct, kw_only=True):
 
     def _replica_info(self, slot: str, inputs: PermitExchangeInput) -> LocalReplica:
         place = self.agent.assigned[slot]
-        newest = self.agent.ledger.deployments.get(place.deployment)
+        newest = self.agent.ledger.site_revisions.get(place.deployment)
         reported = self.agent.observed.statuses
         statuses = [e for e in reported if e.slot == slot and e.version == place.version]
         is_broken = any(map(conditions.is_broken_service, statuses))
@@ -160,7 +160,7 @@ class UpdatePermitExchange(Struct, kw_only=True):
 
     def _is_exempt(self, place: ReplicaPlace) -> bool:
         """Return whether a replica is a job, or may be down until a dependency is updated."""
-        newest = self.agent.ledger.deployments.get(place.deployment)
+        newest = self.agent.ledger.site_revisions.get(place.deployment)
         workload = limits.workload_of_replica(place, newest)
         if newest is None or workload is None:
             return False

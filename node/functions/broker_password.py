@@ -81,7 +81,7 @@ def find_logins(agent: Agent) -> dict[str, tuple[str, int]]:
     versions = agent.device.secret_versions()
     replicas = (*agent.replicas(), *agent.standby_replicas())
     workloads = [(str(each.deployment), each.workload) for each in replicas]
-    workloads += [(e.name, w) for e in agent.ledger.deployments.values() for w in e.workloads]
+    workloads += [(e.name, w) for e in agent.ledger.site_revisions.values() for w in e.workloads]
     return {
         _path(deployment, entry): (secret, versions[secret])
         for deployment, workload in workloads

@@ -5,5 +5,4 @@
 * `groups`: the leases of a ``together`` group. `extension`: leases during a daemon restart.
 * `survey` finds out whether a lease that a voter does not know of can still be in force.
 * `copy_notes` records which copies of the data are current, for use after a power cut.
-* `layout_edits` keeps a renamed replica and its predecessor from running at once.
 """

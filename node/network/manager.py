@@ -251,7 +251,7 @@ class NetworkManager:
     def _has_successor(self, endpoint: ContainerEndpoint) -> bool:
         """Return whether another container serves this replica of a start-first workload."""
         name = f"{endpoint.deployment}/{endpoint.workload}"
-        workload = policy.find_workload(self._agent.ledger.deployments, name)
+        workload = policy.find_workload(self._agent.ledger.site_revisions, name)
         if not (endpoint.address and workload and workload.order == "start-first"):
             return False
         others = self._agent.observed.backends - self._draining

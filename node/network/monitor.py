@@ -73,7 +73,7 @@ class NetworkMonitor(Struct, kw_only=True):
         agent = self.agent
         containers = fallback.find_fallback_containers(agent.observed.containers, agent.replicas())
         broken = [
-            e for e in containers if fallback.needs_service_names(e, agent.ledger.deployments)
+            e for e in containers if fallback.needs_service_names(e, agent.ledger.site_revisions)
         ]
         has_table = all(each.kind != "nftables" for each in agent.problems.current())
         is_repaired = has_table and self.veths.is_ready and not self.veths.is_blocked

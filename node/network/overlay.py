@@ -180,7 +180,7 @@ class OverlayNetwork:
         observed = self._agent.observed
         numbers = peers.device_subnet_numbers(ledger.plan)
         running = (observed.revisions.get(e.id) for e in observed.containers if e.is_alive)
-        outdated = (e for e in running if e and e != ledger.deployments.get(e.name))
+        outdated = (e for e in running if e and e != ledger.site_revisions.get(e.name))
         if not numbers and any(dependencies.has_needs(each.workloads) for each in outdated):
             members = {each.device for each in ledger.plan_members}
             numbers = {k: v for k, v in self._last_numbers.items() if k in members}
@@ -196,7 +196,7 @@ class OverlayNetwork:
             self._last_owners[slot] = owner
             return owner
         workload = policy.find_workload(
-            self._agent.ledger.deployments, f"{deployment_of(slot)}/{workload_of(slot)}"
+            self._agent.ledger.site_revisions, f"{deployment_of(slot)}/{workload_of(slot)}"
         )
         is_active = workload is not None and slot_kinds.is_active(workload)
         return "" if is_active else self._last_owners.get(slot, "")

@@ -73,7 +73,7 @@ def _active_revision(agent: Agent, replica: Replica) -> int:
 def _has_host_access(agent: Agent, revision: Deployment) -> bool:
     ledger = agent.ledger
     signers = frozenset[str]()
-    if revision is ledger.deployments.get(revision.name):
+    if revision is ledger.site_revisions.get(revision.name):
         signers = ledger.signed.get(revision.stream, signers)
     elif revision.scope:  # the ledger has the signers of the newest revision only
         signers = agent.device.store.deployment_signing_keys(revision.name, revision.version)

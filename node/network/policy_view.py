@@ -46,7 +46,7 @@ class PolicyView(Struct, frozen=True, kw_only=True):
 
 
 def build_view(agent: Agent) -> PolicyView:
-    newest = dict(agent.ledger.deployments.items())
+    newest = dict(agent.ledger.site_revisions.items())
     newest |= _with_stopping_workloads(agent)
     deployments = dict(newest)
     outdated = set[tuple[str, str]]()
@@ -69,7 +69,7 @@ def _with_stopping_workloads(agent: Agent) -> dict[str, Deployment]:
     extended = {}
     for container in agent.observed.containers:
         old = agent.observed.revisions.get(container.id)
-        newest = ledger.deployments.get(container.deployment)
+        newest = ledger.site_revisions.get(container.deployment)
         if old is None or old is newest or not container.is_alive:
             continue
         if not dependencies.has_needs(old.workloads):
@@ -119,7 +119,7 @@ def _local_revisions(agent: Agent) -> Iterator[tuple[str, int]]:
     yield from ((slot, each.version) for slot, each in agent.assigned.items())
     previous = {each.slot: each.version for each in agent.rollback_targets()}
     for container in agent.observed.containers:
-        newest = agent.ledger.deployments.get(container.deployment)
+        newest = agent.ledger.site_revisions.get(container.deployment)
         if not (newest and container.is_running and is_outgoing(container.version, newest)):
             continue
         slot = container.slot

@@ -257,7 +257,7 @@ class Coordinator(Struct, kw_only=True):
     def _leader_leases(self) -> list[float]:
         agent = self.failover.agent
         names = agent.site_decision.leaders
-        workloads = (policy.find_workload(agent.ledger.deployments, each) for each in names)
+        workloads = (policy.find_workload(agent.ledger.site_revisions, each) for each in names)
         return [each.leader.lease for each in workloads if each and each.leader]
 
     def _respread_blocker(self) -> str:

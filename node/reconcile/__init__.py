@@ -4,7 +4,7 @@
 * `planner` compares the desired replicas with the containers, and `next_step` decides the actions
   for one replica. `perform` carries them out.
 * `holds` lists why a replica must wait or stop. It uses `start_order` for ``needs``, and
-  `layout_edits` for a rename or a volume that moves between workloads.
+  `removed_workloads` and `volume_writers` for a layout edit that this device makes alone.
 * `stop_order` delays a stop until the workloads that need the replica have stopped.
 * `health` turns probe results into a verdict, and `backoff` delays restarts.
 * `backends` chooses the containers that get connections.

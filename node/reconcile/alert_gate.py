@@ -154,7 +154,7 @@ class AlertGate(Struct, kw_only=True):
         is_baking = agent.rollouts.bake.baking_revision(replica.slot) == replica.version
         if not (is_baking and signed and criteria) or replica.held_at or criteria.is_unaffected:
             return None
-        newest = agent.ledger.deployments.get(replica.deployment, signed)
+        newest = agent.ledger.site_revisions.get(replica.deployment, signed)
         is_update = criteria.can_roll_back or (signed.fallback and newest.version == signed.version)
         rules = watched_rules(signed.rollout, replica.workload)
         if not (is_update and rules):

@@ -72,7 +72,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         access=lambda image: permissions.registry_login_for_image(agent, image),
         is_confined=lambda image: permissions.is_image_unprivileged(agent, image),
         is_watched=lambda image: (
-            image in retention.watched_references(agent.ledger.deployments.values())
+            image in retention.watched_references(agent.ledger.site_revisions.values())
         ),
         free_space=deps.free_space,
         folder=settings.state,
@@ -186,7 +186,7 @@ def _report_left_messages(agent: Agent, folder: Path, counts: Mapping[Slot, int]
 
 
 def _is_stopped(agent: Agent, slot: Slot) -> bool:
-    deployment = agent.ledger.deployments.get(deployment_of(slot))
+    deployment = agent.ledger.site_revisions.get(deployment_of(slot))
     workload = deployment.workloads_by_name.get(workload_of(slot)) if deployment else None
     return deployment is None or (workload is not None and not slot_kinds.is_active(workload))
 

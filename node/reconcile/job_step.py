@@ -77,8 +77,12 @@ def _stop_actions(inputs: ReplicaStepInput, job: JobState) -> tuple[Action, ...]
     """Return the action that stops a job that has exceeded its timeout or storage limit.
 
     After `edgectl stop --site`, a running job is allowed to finish. A job without a timeout is
-    stopped instead, because it might never finish. A shutdown stops every job.
+    stopped instead, because it might never finish. A shutdown stops every job, and so does a layout
+    switch that changes it.
     """
+    if switch := next((e for e in inputs.replica.holds if e.code == holds.SWITCH_HOLD), None):
+        running = (each for each in (inputs.current, *inputs.others) if each and each.is_running)
+        return tuple(Stop(slot=e.slot, container=e.id, reason=switch.reason) for e in running)
     current = inputs.current
     shutdown = (each.reason for each in inputs.replica.holds if each.code == holds.SHUTDOWN_HOLD)
     reason = job.stop_reason or inputs.storage_violation or next(shutdown, "")

@@ -164,7 +164,7 @@ class Reconciler(Struct, kw_only=True):
         core = self.core
         desired = core.desired_replicas(self.clock())
         try:
-            await self._observe(group, (*desired.blue, *desired.current, *desired.standbys))
+            await self._observe(group, (*desired.blue, *desired.current, *desired.prepared))
         except EdgeError as error:
             core.record_listing_error(str(error))
             self._observe_without_podman()
@@ -182,7 +182,7 @@ class Reconciler(Struct, kw_only=True):
         self.wakeup.traffic.set()
         self.wakeup.functions.set()
         self.pass_ended.set()
-        replicas = (*result.replicas, *desired.standbys)
+        replicas = (*result.replicas, *desired.prepared)
         return min(result.wake_at, self._collect_image(group, replicas, measured, now))
 
     def _start_tasks(self, group: TaskGroup, result: PassResult, now: float) -> None:

@@ -70,7 +70,7 @@ class MigrationRecorder(Struct):
 
 def with_migration(status: ReplicaStatus, agent: Agent) -> ReplicaStatus:
     """Add the condition `MIGRATED` if a replica's data is too new for the rollback target."""
-    newest = agent.ledger.deployments.get(status.deployment)
+    newest = agent.ledger.site_revisions.get(status.deployment)
     if newest is None or not newest.has_default_rollout:
         return status
     recorded = agent.rollouts.migrations

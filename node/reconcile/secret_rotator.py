@@ -96,7 +96,7 @@ class SecretRotator(Struct, kw_only=True):
                 for e in services
             ]
             newest = agent.device.secret_versions()
-            self.rotation.advance(samples, agent.ledger.deployments, newest, now)
+            self.rotation.advance(samples, agent.ledger.site_revisions, newest, now)
         if self.rotation.pins == self._announced:
             with suppress(StoreError):  # already reported
                 self._save()
@@ -182,7 +182,7 @@ class SecretRotator(Struct, kw_only=True):
         # An older release may have rotated it, and that must not be undone.
         own = (each for each in containers if each.slot == newest.slot and each.is_running)
         is_rotated = any(digests.get(each.name) == newest.secrets for each in own)
-        is_staged = rules.is_staged(self.agent.ledger.deployments.get(newest.deployment))
+        is_staged = rules.is_staged(self.agent.ledger.site_revisions.get(newest.deployment))
         can_wait = is_staged and not (is_rotated or self._is_stuck(newest))
         self.rotation.select_versions(
             newest.slot, newest.secret_versions, spec_with, can_wait=can_wait

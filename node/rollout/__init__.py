@@ -12,7 +12,6 @@
 * `secret_rotation` decides which values of its secrets a replica uses.
 * `offline` advances a rollout from an offline bundle, without the hub.
 * `inferred_revisions` infers the revision of a replica that has no revision record.
-* `layout_edits` has the special cases.
 
 `hub.rollouts` decides when a wave opens, and `node.desired.stages` applies the rules here.
 """

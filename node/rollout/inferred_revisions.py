@@ -71,8 +71,8 @@ def superseded_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> d
     """
     return {
         slot: version
-        for slot, version in current_announcements(ledger, announced).items()
-        if is_superseded(version, ledger.deployments.get(deployment_of(slot)))
+        for slot, version in announced.items()
+        if is_superseded(version, ledger.site_revisions.get(deployment_of(slot)))
     }
 
 
@@ -84,7 +84,7 @@ def replica_settings(
     In a rollout, that may be an older revision than the newest. ``running`` has each replica's
     presumed revision, from the neighbours' gossip and the failover plan.
     """
-    newest = ledger.deployments[deployment_of(slot)]
+    newest = ledger.site_revisions[deployment_of(slot)]
     deployment = _defining_revision(ledger, slot, revisions, running)
     is_pinned = False
     if own := replica_spec(slot, running.get(slot, 0), revisions):
@@ -123,7 +123,7 @@ def _outgoing_revision(
     ledger: Ledger, slot: str, revisions: DeploymentsByRevision, in_use: Mapping[str, int]
 ) -> Deployment | None:
     """Return the old revision that a replica or its group runs, or else the rollback target."""
-    newest = ledger.deployments[deployment_of(slot)]
+    newest = ledger.site_revisions[deployment_of(slot)]
     stored = [each for each in revisions.values() if each.name == newest.name]
     members = [slot]
     if any(e.together for e in stored) and any(is_superseded(e.version, newest) for e in stored):
@@ -150,7 +150,7 @@ def _defining_revision(
     reaches it, and permanently after a rollback.
     """
     name = deployment_of(slot)
-    newest = ledger.deployments[name]
+    newest = ledger.site_revisions[name]
     previous = _outgoing_revision(ledger, slot, revisions, in_use)
     if previous is None:
         return newest
@@ -211,22 +211,6 @@ def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | No
     if (before, after) == ("none", "strict"):
         return all(each.slot != slot for each in ledger.plan_slots)
     return before == "strict" and after in {"available", "none"}
-
-
-def current_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
-    """Return the revisions that neighbours have announced, without the outdated ones.
-
-    An announcement is outdated after an update that switches the replica's failover off. The owner
-    then announces nothing more, although it runs the new revision.
-    """
-
-    def is_outdated(slot: str, version: int) -> bool:
-        newest = ledger.deployments.get(deployment_of(slot))
-        if newest is None or version >= newest.version or _failover_mode(newest, slot) != "none":
-            return False
-        return all(e.version >= newest.version for e in ledger.plan_slots if e.slot == slot)
-
-    return {str(slot): each for slot, each in announced.items() if not is_outdated(slot, each)}
 
 
 def _failover_mode(revision: Deployment, slot: str) -> str | None:

@@ -102,6 +102,8 @@ class RolloutManager(Struct, kw_only=True):
     """The replicas at the revisions that they will run once every wave is open."""
     removed: tuple[ReplicaPlace, ...] = ()
     """Replicas that ran here, and that the newest revision in an offline bundle no longer has."""
+    switched: Callable[[], frozenset[tuple[str, int]]] = frozenset
+    """Returns the value of `RolloutGates.switched`."""
     on_reading: Callable[[LazySeriesKey, float, float, str], None] | None = None
     """`AlertGate.add_reading`, once a revision with ``fail_on`` has been assigned."""
     find_firing_rules: Callable[[str, float], Container[str]] = lambda _source, _since: ()
@@ -128,7 +130,7 @@ class RolloutManager(Struct, kw_only=True):
         return assignment is not None and assignment.ahead
 
     def track_assignment(
-        self, current: AssignedReplicas, rules: PlacementRules
+        self, assignment: Assignment | None, current: AssignedReplicas, rules: PlacementRules
     ) -> Assignment | None:
         """Return the assignment that this device must follow, and store its replicas in `targets`.
 
@@ -136,9 +138,8 @@ class RolloutManager(Struct, kw_only=True):
         advance, so the replicas in ``current`` that this device has taken over since are added to
         it. The replicas that the bundle's update removes are then saved in `removed`.
         """
-        assignment = self._ledger.assignment
         if assignment is None or not assignment.ahead:
-            self.targets = self._ledger.assigned_replicas
+            self.targets = assignment.replicas if assignment else ()
             return assignment
         assignment = offline.with_takeovers(assignment, current, rules)
         self.targets = assignment.replicas
@@ -184,6 +185,7 @@ class RolloutManager(Struct, kw_only=True):
             failed_slots=self.bake.failed_replica_revisions,
             unaffected=unchanged.unaffected,
             migrations=self.migrations,
+            switched=self.switched(),
             is_ahead=self.is_ahead,
             is_catching_up=self.is_catching_up,
             at=self._time(),
@@ -324,7 +326,9 @@ class RolloutManager(Struct, kw_only=True):
 
     def has_update_in_open_window(self, deferred: AssignedReplicas) -> bool:
         """Return whether any of the ``deferred`` replicas is now within its update window."""
-        deployments = (self._ledger.deployments.get(each.deployment) for each in deferred.values())
+        deployments = (
+            self._ledger.site_revisions.get(each.deployment) for each in deferred.values()
+        )
         rollouts = (each.rollout for each in deployments if each)
         return any(
             revision_rules.is_site_window_open(each, self._time(), self.device.name, self._site)
@@ -369,7 +373,7 @@ class RolloutManager(Struct, kw_only=True):
     def _keep_for(self, slot: str, blue: BlueReplica) -> float:
         """Return the seconds to keep an old blue-green replica; infinity if they are unknown."""
         name = deployment_of(slot)
-        signed = self._ledger.deployments.get(name)
+        signed = self._ledger.site_revisions.get(name)
         if signed is None or signed.version != blue.beside:
             signed = self.read_revision(name, blue.beside)
         if signed is None or signed.rollout is None:

@@ -5,6 +5,7 @@ Rules (docs/adr/0011-rollouts.md):
 - The revision that the replica already runs is always allowed.
 - The newest revision is allowed at once if it has no rollout settings or no rollback target. In a
   default rollout, only the hub holds devices back.
+- The revision to which the site has switched its layout is always allowed.
 - Otherwise this device's wave must be open. The first wave is always open. A later one opens when
   the revision has passed in the previous wave, or when an operator promotes it that far.
   `edge.trust.moved_canaries` has the rules for a canary that has left its device.
@@ -76,6 +77,8 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     unaffected: Container[tuple[str, int]] = frozenset()
     """(Replica ID, revision) of each update that leaves its replica as it runs."""
     migrations: Migrations = field(default_factory=dict)
+    switched: frozenset[tuple[str, int]] = frozenset()
+    """(Deployment, revision) of each site switch. It has opened all waves, and cannot be halted."""
     is_ahead: bool = False
     """Whether the assignment came in an offline bundle, so that no hub steers the rollout."""
     is_catching_up: bool = False
@@ -218,7 +221,7 @@ def check_update(
     ``is_running`` must also wait for the update window, unless an operator has signed ``--now``.
     """
     rollout = newest.effective_rollout
-    if rollout is None or not newest.fallback:
+    if rollout is None or not newest.fallback or (newest.name, newest.version) in gates.switched:
         return None
     if problem := _halt_reason(newest, gates) or _closed_wave(newest, rollout, gates, node):
         return Obstacle("closed", problem)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from edge.tools.ctl.waiting.drain import Drain
 from edge.tools.ctl.waiting.operation import Progress
 from hub.rollouts import health_reports
-from node.replication.site.layout_edits.regrouping import Grouping
+from node.replication.site.regrouping import Grouping
 from node.rollout import revision_choice
 from tests.sim.combined import scenario, script
 from tests.sim.mutations import takeover_starts_failed_revision

@@ -77,7 +77,6 @@ class SimStateWriter(StateWriter):
 
     def restart(self) -> None:
         loaded = load_state(self.state.hub, DatabaseSnapshot(meta=self._stored.meta))
-        self.state.fenced_terms = loaded.fenced_terms
         self.state.finished_runs = loaded.finished_runs
         self.state.presence.clear()
         self.state.subscribed_since = math.inf

@@ -63,7 +63,7 @@ class LogForwarder(OptionalService):
         agent = self._agent
         replicas = (*agent.replicas(), *agent.blue_replicas())
         names = {e.full_workload_name for e in replicas if e.workload.logs_from}
-        readable = {e: log_policy.readable_workloads(agent.ledger.deployments, e) for e in names}
+        readable = {e: log_policy.readable_workloads(agent.ledger.site_revisions, e) for e in names}
         for collector in names:
             with suppress(OSError):  # the container's start or the next copy reports it
                 log_rotation.create_collector_folders(self._folders, collector)

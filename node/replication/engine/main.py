@@ -42,6 +42,7 @@ from node.replication.engine import (
     jobs,
     markers,
     progress,
+    regrouping,
     restored_xattrs,
     transfer,
 )
@@ -49,7 +50,6 @@ from node.replication.engine.applier import Applier
 from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice, ProgressNotice
-from node.replication.engine.layout_edits import regrouping
 from node.replication.engine.operations import Operation
 from node.replication.engine.points import exporting, freezing, preparing
 from node.replication.engine.points.store import PointStore

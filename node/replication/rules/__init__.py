@@ -26,7 +26,7 @@ Backups: `local_copy` decides when one is made, `backup_requests` whether a requ
 
 `leaders` has what differs for a workload with ``leader``, which makes its own copies.
 
-`layout_edits` has the rules for an update that changes which replicas use the volumes.
+`retired_copies` and `shared_volumes` apply when an update changes which replicas use the volumes.
 
 Results: `constraints` combines all units' decisions into the replicas that must wait or stop, and
 the limits for failover. `reporting`, `handover_log` and `sync_health` describe the state to others.

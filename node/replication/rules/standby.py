@@ -38,9 +38,9 @@ from node.replication.rules import (
     outdated,
     outlived,
     restoring,
+    retired_copies,
     waiting,
 )
-from node.replication.rules.layout_edits import retired_copies
 from node.replication.rules.waiting import CHECKING, OriginalTracker
 
 ASSIGNMENT_TIMEOUT = 20.0

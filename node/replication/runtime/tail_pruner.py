@@ -127,7 +127,7 @@ class TailPruner(Struct):
             return True
         if coordinator.lacks_data(name):  # the tail may be all that is left
             return True
-        revisions = (*agent.revisions.values(), *agent.ledger.deployments.values())
+        revisions = (*agent.revisions.values(), *agent.ledger.site_revisions.values())
         used = {v for e in revisions if e.name == name for v in all_named_volumes(e.workloads)}
         statuses = agent.device.store.state.load(VOLUME_USAGE_FILE) or ()
         used.update(each.volume for each in statuses if each.deployment == name and each.slot)

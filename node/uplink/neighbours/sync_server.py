@@ -105,7 +105,8 @@ def build_chunk_reply(request: ChunkRequest, content: bytes) -> ChunkReply:
 
 
 def _planned(plan: Plan) -> frozenset[str]:
-    return frozenset(deployment_of(each.slot) for each in plan.slots)
+    switching = (each.deployment for each in plan.switches)
+    return frozenset(deployment_of(each.slot) for each in plan.slots).union(switching)
 
 
 def _stored_counter(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> tuple[int, ...]:

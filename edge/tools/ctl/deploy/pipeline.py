@@ -25,13 +25,17 @@ from edge.tools.ctl.deploy.loading.images import ManifestImages
 from edge.tools.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
 from edge.tools.ctl.deploy.planning import planner, secret_changes, site_exceptions
 from edge.tools.ctl.deploy.planning.planner import PlannedRevision
-from edge.tools.ctl.deploy.previews import builder, manifest_warnings, repeated_jobs, seed_plan
-from edge.tools.ctl.deploy.previews.layout_edits import remounts
+from edge.tools.ctl.deploy.previews import (
+    builder,
+    manifest_warnings,
+    remounts,
+    repeated_jobs,
+    seed_plan,
+)
 from edge.tools.ctl.deploy.previews.plan import without_compose_defaults
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.tools.ctl.deploy.previews.separations import refusal
 from edge.tools.ctl.deploy.revisions import equivalence, leader_rules, outdated_sites, project_names
-from edge.tools.ctl.deploy.revisions.layout_edits import reused_names
 from edge.tools.ctl.deploy.revisions.unset_secrets import unset_secret_problem
 from edge.tools.ctl.deploy.revisions.wave_resolution import same_rollout_settings
 from edge.tools.ctl.fleet.fleet import Fleet
@@ -150,7 +154,6 @@ def _check_draft(
     missing = draft.secret_changes.missing
     problem = (
         leader_problem
-        or _reused_name_problem(fleet, draft)
         or (_file_problem(fleet, request, planned, draft) if is_manifest else "")
         or _remount_problem(draft, is_manifest=is_manifest)
         or ("" if request.leaves_data else refusal.format_refusal(separations))
@@ -212,8 +215,6 @@ def _outdated_site_problem(
     for replaced in (before, draft.running, *planned.older):
         if problem := outdated_sites.data_rename_problem(replaced, after, nodes, current):
             return problem
-        if problem := outdated_sites.strict_rename_problem(replaced, after, nodes, current, voters):
-            return problem
     # An old device that has joined since the deploy must not block a stop, a move or an undo.
     adds_hold = before and after.held_sites.keys() - before.held_sites.keys()
     if not (is_manifest or adds_hold or outdated_sites.needs_newer_schema(before, after)):
@@ -240,18 +241,3 @@ def _leader_edit_problem(fleet: Fleet, draft: PreparedDeploy) -> str:
     numbers = sorted(in_use - {0, *(each.version for each in known)})
     older = (old_revisions.fetch_unverified_revision(fleet, after.name, each) for each in numbers)
     return leader_rules.find_edit_problem([*known, *filter(None, older)], after)
-
-
-def _reused_name_problem(fleet: Fleet, draft: PreparedDeploy) -> str:
-    newest = draft.before
-    after = draft.deployment
-    if newest is None or all(each.failover != "strict" for each in after.workloads):
-        return ""
-    rows = [row for row in fleet.snapshot.replicas() if row.deployment == after.name]
-    problem = reused_names.unordered_rename_problem(newest, after, {row.workload for row in rows})
-    if problem or not reused_names.may_reuse_name(newest, after):
-        return problem
-    in_use = {after.fallback, *(row.revision for row in rows), *(row.wanted for row in rows)}
-    numbers = sorted(in_use - {0, newest.version})
-    older = (old_revisions.fetch_unverified_revision(fleet, after.name, each) for each in numbers)
-    return reused_names.reused_name_problem([each for each in older if each], newest, after)

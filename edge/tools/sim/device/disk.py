@@ -192,12 +192,17 @@ class SimDisk(StateStore):
         document = self.document(f"deployment/{name}.{version}")
         return document if isinstance(document, Deployment) else None
 
-    def prune(self, ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> None:
+    def prune(
+        self,
+        ledger: Ledger,
+        places: Iterable[model.ReplicaPlace],
+        kept: Iterable[tuple[str, int]] = (),
+    ) -> None:
         """Remove the deployment revisions and encrypted secrets that are not needed."""
         if self.sickness and not self.sickness.can_write:
             return
         running = tuple(places)
-        required = revisions_to_keep(ledger, running)
+        required = revisions_to_keep(ledger, running).union(kept)
         stored = self.content.envelopes
         for name, (document, _) in list(stored.items()):
             if not isinstance(document, Deployment):

@@ -15,11 +15,9 @@ from edge.errors import RequestError, TrustError
 from edge.model import Workload
 from edge.names import NodeName, Slot
 from edge.placement import NodeView, Placement, replica_counts
-from edge.placement.layout_edits import unreported_volumes
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.deploy.planning import job_runs, next_revision, permissions, secret_changes
 from edge.tools.ctl.deploy.revisions import port_conflicts, wave_resolution
-from edge.tools.ctl.deploy.revisions.layout_edits import renamed_groups
 from edge.tools.ctl.deploy.revisions.port_conflicts import SitePortConflict
 from edge.tools.ctl.failover import initial_voters
 from edge.tools.ctl.failover.initial_voters import FailoverPlan
@@ -98,12 +96,6 @@ def _schedule(
         return next_revision.revision_to_deploy(fleet, request, draft, rows, devices)
 
     deployment, has_failed = resolve_waves(placed.places)
-    own = (each for each in deployed if each.name == deployment.name)
-    current = device_rows.current_replica_assignments(rows.replicas, own)
-    staged = renamed_groups.beside_old_members(deployment, placed, current, views)
-    if staged != placed:
-        placed = staged
-        deployment, has_failed = resolve_waves(placed.places)
     is_new = deployment is not before
     inputs = FailoverInput(
         deployment=deployment,
@@ -164,8 +156,6 @@ def _predict_placement(
     rows: FleetStatus,
 ) -> Placement:
     current = device_rows.current_replica_assignments(rows.replicas, deployed)
-    unreported = unreported_volumes.find_unreported({deployment.name: deployment}, views, current)
-    views = unreported_volumes.with_assumed_volumes(views, unreported)
     return placement.assign([_with_current_counts(deployment, rows)], views, current)
 
 

@@ -2,5 +2,4 @@
 
 * `by_site` summarises the preview for many sites.
 * `separations` refuses to take a replica from its data, and `data_warnings` has the other risks.
-* `layout_edits` has the warnings about renames and about changes of volumes or failover modes.
 """

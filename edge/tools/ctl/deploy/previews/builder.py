@@ -27,7 +27,6 @@ from edge.tools.ctl.deploy.previews import (
     wifi_links,
 )
 from edge.tools.ctl.deploy.previews.impact import ImpactInput
-from edge.tools.ctl.deploy.previews.layout_edits import new_groups, strict_renames
 from edge.tools.ctl.deploy.previews.plan import (
     DeployPlan,
     add_missing_labels,
@@ -55,7 +54,6 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = make_deploy_plan(before, deployment, planned.placement, planned.current_nodes, older)
     plan = mark_kept_containers(plan, before, deployment, older, impact_input.nodes)
     rows = request.expected_status(fleet.snapshot)
-    plan = new_groups.mark_restarts(plan, data_input, rows.replicas)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input)
@@ -65,7 +63,6 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         plan,
         warnings=(
             *plan.warnings,
-            *strict_renames.overlap_warnings(data_input, plan.changes),
             *wave_resolution.failing_target_warnings(deployment, staged_rows),
             *_old_program_warnings(planned),
             *leader_rules.architecture_warnings(deployment, planned.scheduling.nodes),

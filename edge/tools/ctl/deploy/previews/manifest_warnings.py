@@ -18,7 +18,6 @@ from edge.tools.ctl.deploy.previews import (
     typos,
     value_plan,
 )
-from edge.tools.ctl.deploy.previews.layout_edits import overlaps
 from edge.tools.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.tools.ctl.deploy.revisions import overrides, rule_canaries, site_checks, unverified
@@ -51,7 +50,6 @@ def _warnings(
     yield from scope_change.describe(fleet, draft.deployment, rows.replicas)
     yield from (each.text for each in notices if each.kind == "plan-warning")
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
-    yield from overlaps.unfinished_edit_warnings(fleet, draft)
     yield from _unasked_busy_probes(draft)
     against_running = replace(draft.impact_input, before=draft.running)
     yield from typos.find_likely_typos(against_running)

@@ -4,5 +4,5 @@
 * `held_sites` and `stopped_sites`: the exceptions for single sites.
 * `site_waves`: waves that consist of whole sites. `site_checks`: unknown site names.
 * `unverified`: replacing a revision whose signing key is removed or has expired.
-* `layout_edits` and `outdated_sites`: the revisions that a deploy refuses.
+* `outdated_sites`: the revisions that a deploy refuses.
 """

@@ -6,8 +6,6 @@ from edge import placement
 from edge.documents import Deployment, schemas
 from edge.names import NodeName, Slot, workload_of
 from edge.placement import NodeView, volumes
-from edge.placement.layout_edits.renames import strict_predecessors
-from edge.tools.ctl.deploy.revisions import overrides
 from edge.util.text_utils import join_truncated
 
 VotersBySite = Mapping[str, Collection[str]]
@@ -74,34 +72,4 @@ def data_rename_problem(
                 f"the data of {name} is on {devices}, whose edge-node is older than"
                 f" {schemas.OLDEST_RELEASE} and gets no new replica; run `edgectl upgrade` first"
             )
-    return ""
-
-
-def strict_rename_problem(
-    before: Deployment | None,
-    after: Deployment,
-    nodes: Collection[NodeView],
-    current: Mapping[Slot, NodeName],
-    voters: VotersBySite,
-) -> str:
-    """Return why a ``strict`` workload cannot be renamed at a site with an outdated voter, or "".
-
-    Such a voter may grant the new name a lease while the old name still has one. ``current`` has
-    the device of each of the deployment's replicas.
-    """
-    outdated = {each.name for each in nodes if schemas.is_outdated(each.schema)}
-    if before is None or not outdated:
-        return ""
-    renames = strict_predecessors(overrides.as_started(before), overrides.as_started(after))
-    for new, names in sorted(renames.items()):
-        for old in sorted(names):
-            hosts = {node for slot, node in current.items() if workload_of(slot) == old}
-            sites = {each.site for each in nodes if each.name in hosts}
-            voting = {name for site in sites for name in voters.get(site, ())}
-            if devices := join_truncated(sorted(voting & outdated)):
-                return (
-                    f"{new} could start while the removed {old} still runs, because edge-node on"
-                    f" the voter {devices} is older than {schemas.OLDEST_RELEASE}; run"
-                    f" `edgectl upgrade` or `edgectl stop {after.name}/{old}` first"
-                )
     return ""

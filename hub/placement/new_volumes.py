@@ -5,8 +5,6 @@ be on another device, so it needs the hub's permission (a `RestorePermit`). That
 
 - an edit adds a volume to a replica that moves or has moved;
 - or a removed replica is deployed again.
-
-If the replica's last device is offline, the hub first waits for its report (`former_owners`).
 """
 
 from collections.abc import Collection
@@ -19,7 +17,6 @@ from edge.placement import data_moves, replicated, volumes
 from hub.fleet import backup_records
 from hub.fleet.devices import DeviceStatus
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement, ReplicaOwner, target_spec
-from hub.placement.layout_edits.unreported_predecessors import may_still_run
 
 
 class NewVolumes:
@@ -35,8 +32,6 @@ class NewVolumes:
     def may_create(self, device: DeviceStatus, place: ReplicaPlace) -> bool:
         """Return whether a device may create a replica's volumes, as no device has them yet."""
         slot = Slot(place.slot)
-        if slot in self._current.former_owners:
-            return self.is_confirmed_absent(slot, device)
         owner = self._current.slot_owners.get(slot)
         is_moving = owner is not None and owner.term < place.term
         is_updating = any(e.slot == slot and e.version < place.version for e in device.replicas)
@@ -51,27 +46,13 @@ class NewVolumes:
         if changing:
             former = self._current.statuses.get(changing.node)
             is_online = former is not None and former.is_reporting
-            is_new = is_online and self.lacked_volumes(changing, slot, names)
+            is_new = is_online and self._lacked_volumes(changing, slot, names)
         is_new = is_new or (is_returning and self._is_first_use(slot, spec[0], names))
-        return bool(names) and is_new and not self.is_reported(slot, names)
+        return bool(names) and is_new and not self._is_reported(slot, names)
 
-    def is_reported(self, slot: Slot, names: Collection[str]) -> bool:
+    def _is_reported(self, slot: Slot, names: Collection[str]) -> bool:
         """Return whether any device has reported one of a replica's volumes, or a copy."""
         return any(backup_records.volume_key(slot, name) in self._reported for name in names)
-
-    def is_confirmed_absent(self, slot: Slot, device: DeviceStatus) -> bool:
-        """Return whether a replica's former device has reported that it lacks the volumes.
-
-        Every other device of its site must have a current report too.
-        """
-        former = self._current.former_owners[slot]
-        status = self._current.statuses[former.node]
-        if status.site in self._silent_sites or self._desired.places.get(slot) != device.name:
-            return False
-        if status is not device and may_still_run(status, former.slot, self._current.last):
-            return False
-        stored = (e.volume for e in status.volumes or () if e.deployment == deployment_of(slot))
-        return former.volumes.isdisjoint(stored)
 
     def _is_returning(self, place: ReplicaPlace) -> bool:
         """Return whether a replica is only now being added, perhaps after it was removed earlier.
@@ -129,7 +110,7 @@ class NewVolumes:
         keys = ((deployment_of(slot), name) for name in names)
         return any(self._separators.get(key, set()) - {separator} for key in keys)
 
-    def lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
+    def _lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
         """Return whether the report of a replica's last device shows that volumes never existed.
 
         ``owner`` is that device, and ``names`` are the volumes. The device must lack them, and must

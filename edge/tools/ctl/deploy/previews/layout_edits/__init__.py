@@ -1,1 +1,0 @@
-"""Warnings that apply only to layout edits, such as a rename or a change of `failover`."""

@@ -1,1 +1,0 @@
-"""Rules that plan or refuse a layout edit (`edge.placement.layout_edits` defines the term)."""

@@ -1,0 +1,162 @@
+"""Finds what a lagging site waits for before it may switch its layout (`edge.placement.layouts`).
+
+The old replicas of a site stop all at once, so the gate opens only if the new ones can start:
+
+- Every device is online and works.
+- The new replicas can be placed.
+- No data is moving, and no replica has two owners.
+- Every device has answered the hub's notice (`Upcoming`): it has the revision, its images and its
+  secrets, its update window is open, and none of its changed replicas is busy.
+
+A rollback, ``--now`` and an edit that only adds or only removes workloads skip these checks. No
+switch begins at a site with a device that runs 0.6.0 or is on trial.
+"""
+
+from collections.abc import Container, Iterator, Mapping
+
+from msgspec import Struct
+
+from edge.documents import Assignment, Deployment, schemas
+from edge.model import conditions
+from edge.names import NodeName, deployment_of, parts_of, site_and_number, workload_of
+from edge.placement import Placement, layouts
+from edge.placement.layouts import LayoutChange
+from edge.util.text_utils import join_truncated
+from hub.fleet.devices import DeviceStatus
+from hub.fleet.revisions import RevisionHistory
+from hub.placement.moves import ANY_SITE, SiteKey
+from hub.placement.site_revisions import Site, layout_status
+
+OFFLINE = "offline"
+OUTDATED = "outdated"
+PREPARING = "preparing"
+TURN = "turn"
+
+
+class SiteWait(Struct, frozen=True, order=True):
+    """Why a site has yet to switch."""
+
+    code: str
+    """One of the constants above, or of `conditions.DELAY_HOLDS`."""
+    reason: str
+
+    @property
+    def needs_operator(self) -> bool:
+        """Return whether a device must be repaired, revoked or upgraded first."""
+        return self.code in {OFFLINE, OUTDATED}
+
+
+WAITS_FOR_TURN = SiteWait(TURN, "waits for its turn in the rollout")
+
+
+class GateInput(Struct, frozen=True, kw_only=True):
+    """The lagging sites, and where their replicas would run at the scheduled revisions."""
+
+    targets: Mapping[str, Deployment]
+    lagging: Mapping[SiteKey, Deployment]
+    sites: Mapping[str, Site]
+    statuses: Mapping[NodeName, DeviceStatus]
+    history: RevisionHistory
+    last: Mapping[str, Assignment]
+    placed: Placement
+    emergencies: Container[str]
+    """The deployments whose scheduled revision has ``--now``."""
+
+    def change(self, name: str, site: str) -> LayoutChange:
+        """Return what a site's switch would stop and start."""
+        sources = (
+            self.history.deployment(name, e) for e in self.sites[site].revisions_in_use(name)
+        )
+        return layouts.compare(filter(None, sources), self.targets[name])
+
+
+def switching_sites(inputs: GateInput) -> list[SiteKey]:
+    """Return the lagging sites, and those that get their first replica in a joint switch."""
+    keys = {key for key in inputs.lagging if key[1] != ANY_SITE}
+    if joint := {name for name, site in inputs.lagging if site == ANY_SITE}:
+        placed = ((deployment_of(slot), node) for slot, node in inputs.placed.places.items())
+        keys.update((name, inputs.statuses[node].site) for name, node in placed if name in joint)
+    return sorted(key for key in keys if inputs.sites[key[1]].devices)
+
+
+def find_waits(inputs: GateInput) -> dict[SiteKey, SiteWait]:
+    """Return why each site may not switch yet, apart from its turn in the rollout."""
+    keys = switching_sites(inputs)
+    unplaced = _unplaced_workloads(inputs) if keys else {}
+    waits = {key: wait for key in keys if (wait := next(_waits(inputs, key, unplaced), None))}
+    for name in (name for name, site in inputs.lagging if site == ANY_SITE):
+        own = [(site, wait) for (other, site), wait in waits.items() if other == name]
+        if not own:
+            continue
+        site, wait = min(own, key=lambda each: (not each[1].needs_operator, each))
+        shared = SiteWait(wait.code, f"switches together with site {site}, which {wait.reason}")
+        waits = {key: shared for key in keys if key[0] == name} | waits
+    return waits
+
+
+def skips_gate(inputs: GateInput, name: str, site: str) -> bool:
+    """Return whether a site switches in its turn, without asking its devices first."""
+    own = inputs.lagging.get((name, site)) or inputs.lagging[name, ANY_SITE]
+    if name in inputs.emergencies or inputs.targets[name].version < own.version:
+        return True
+    is_joint = (name, ANY_SITE) in inputs.lagging
+    if not (inputs.sites[site].assigned.get(name) or is_joint):
+        return True  # nothing serves there
+    return layouts.compare([own], inputs.targets[name]).is_one_sided
+
+
+def _waits(
+    inputs: GateInput, key: SiteKey, unplaced: Mapping[SiteKey, set[str]]
+) -> Iterator[SiteWait]:
+    name, site = key
+    devices = inputs.sites[site].devices
+    if names := join_truncated(e.name for e in devices if e.schema < layouts.SWITCH_SCHEMA):
+        release = schemas.OLDEST_RELEASE
+        yield SiteWait(OUTDATED, f"waits until {names} has finished its upgrade from {release}")
+    if any(device.device in inputs.last and inputs.last[device.device].ahead for device in devices):
+        yield SiteWait(OFFLINE, "waits until its devices connect after their offline bundle")
+    if skips_gate(inputs, name, site):
+        return
+    if names := join_truncated(e.name for e in devices if not e.is_working):
+        yield SiteWait(OFFLINE, f"waits until {names} is back, or revoked")
+    starting = {row.name for row in inputs.change(name, site).starting}
+    unschedulable = unplaced.get(key, set()) | unplaced.get((name, ANY_SITE), set())
+    if names := join_truncated(sorted(unschedulable & starting)):
+        yield SiteWait(PREPARING, f"waits until a device can run {names}; see `edgectl why`")
+    for device in devices:
+        yield from _unsettled(inputs, name, device)
+    answers = (_answer(device, inputs.targets[name]) for device in devices)
+    yield from sorted(filter(None, answers), key=lambda e: e.code not in conditions.DELAY_HOLDS)
+
+
+def _unsettled(inputs: GateInput, name: str, device: DeviceStatus) -> Iterator[SiteWait]:
+    if any(e.hand_to and deployment_of(e.slots[0]) == name for e in device.data or ()):
+        yield SiteWait(PREPARING, f"waits until {device.name} has moved its data")
+    assigned = {each.slot for each in device.assigned_replicas(inputs.last)}
+    for replica in device.replicas:
+        if replica.deployment == name and replica.slot not in assigned:
+            yield SiteWait(PREPARING, f"waits until {replica.slot} has settled on one device")
+
+
+def _answer(device: DeviceStatus, target: Deployment) -> SiteWait | None:
+    status = layout_status(device, target.name)
+    if status is None or status.prepared_for != target.version or device.is_report_outdated:
+        return SiteWait(PREPARING, f"waits until {device.name} confirms revision {target.version}")
+    if not status.hold:
+        return None
+    code = status.hold if status.hold in conditions.DELAY_HOLDS else PREPARING
+    return SiteWait(code, f"waits for {device.name}: {status.reason}")
+
+
+def _unplaced_workloads(inputs: GateInput) -> dict[SiteKey, set[str]]:
+    """Return the workloads that would have no replica at a site, or for `ANY_SITE` anywhere."""
+
+    def key_of(slot: str) -> SiteKey:
+        return deployment_of(slot), site_and_number(slot)[0] or ANY_SITE
+
+    unplaced: dict[SiteKey, set[str]] = {}
+    for slot in (each.slot for each in inputs.placed.unplaced if parts_of(each.slot)[1] != "@"):
+        unplaced.setdefault(key_of(slot), set()).add(workload_of(slot))
+    for slot in inputs.placed.places:
+        unplaced.get(key_of(slot), set()).discard(workload_of(slot))
+    return unplaced

@@ -1,1 +1,0 @@
-"""Moves the folders of copies after an update has renamed or split their unit."""
