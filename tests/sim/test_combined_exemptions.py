@@ -76,7 +76,8 @@ def test_cordoned_device_is_counted() -> None:
 @pytest.mark.parametrize(
     ("name", "allowance"),
     [
-        ("failed-rename-without-hub", Allowance.CLOCK_RESTARTED),
+        ("added-member-blocks-data", Allowance.CLOCK_RESTARTED),
+        ("failed-rename-without-hub", Limit.ROLLBACK_NEEDS_HUB),
         ("failover-to-former-primary", Allowance.STARTS_EMPTY),
         ("hold-repairs-one-of-two-sites", Allowance.ALREADY_FAILING),
         ("job-on-a-device-that-missed-its-drain", Allowance.JOB_MOVED),
@@ -85,7 +86,7 @@ def test_cordoned_device_is_counted() -> None:
     ],
     ids=lambda each: getattr(each, "name", each),
 )
-def test_allowance_is_counted(name: str, allowance: Allowance) -> None:
+def test_allowance_is_counted(name: str, allowance: Allowance | Limit) -> None:
     assert allowance.name in scenario.play(script.load_stored(name)).exemptions
 
 

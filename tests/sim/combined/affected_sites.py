@@ -13,6 +13,7 @@ from edge.names import parts_of
 from edge.rollout import waves
 from edge.rollout.shapes import WHOLE
 from edge.tools.sim.device.runtime import ContainerRun
+from tests.sim.combined import switches
 from tests.sim.combined.facts import Facts, signed_at
 
 
@@ -54,7 +55,17 @@ def rollout_sites(facts: Facts, revision: Deployment) -> set[str]:
     devices.update(name for wave in rollout.waves[:started] for name in wave.nodes)
     devices.update(e.node for e in facts.runs(revision.name) if e.version == revision.version)
     devices.update(_possible_targets(facts, revision))
+    devices.update(_devices_of_joint_switch(facts, revision))
     return sites_of(facts, devices)
+
+
+def _devices_of_joint_switch(facts: Facts, revision: Deployment) -> set[str]:
+    """Return the devices with a replica, if an edit of a numbered one switches all their sites."""
+    before = facts.fallback(revision)
+    if before is None or not switches.switches_all_sites(before, revision):
+        return set()
+    devices = set(_replica_devices(facts, revision))
+    return {each for each in devices if switches.is_switch(facts, before, revision, each)}
 
 
 def _count_started_waves(facts: Facts, revision: Deployment) -> int:

@@ -11,7 +11,7 @@ from edge.model import Workload
 from edge.names import deployment_of, site_and_number, workload_of
 from edge.tools.sim.device.runtime import ContainerRun
 from edge.tools.sim.results import invariants
-from tests.sim.combined import affected_sites, default_rollout
+from tests.sim.combined import affected_sites, default_rollout, switches
 from tests.sim.combined.facts import PLACEHOLDER, Facts, is_bad, is_within_hours, signed_at
 from tests.sim.combined.failures import Allowance
 from tests.sim.combined.succession import is_same_replica
@@ -39,6 +39,9 @@ class Cause(StrEnum):
     OUTSIDE_HOURS = "a workload is outside its hours (guides/deploy.md#operating-hours)"
     UNKNOWN_TAKEOVER = "a move to another site left a duplicate (concepts/failover.md#limitations)"
     NEED_STOPPED = "a dependency is stopped at a site (guides/customers.md#stop-a-site)"
+
+
+PLACEMENT_CAUSES = {Cause.NO_DEVICE, Cause.NO_SECRET, Cause.NO_VALUE, Cause.DATA_ELSEWHERE}
 
 
 @dataclass(frozen=True)
@@ -86,7 +89,9 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
         # A device that missed a revision rolls back to its own, which reports a failed rollout.
         older = {each.slot for each in facts.running() if each.version < newest.version}
         gaps = [each.with_halt() if each.subject in older else each for each in gaps]
-    if all(map(_is_spare, gaps)) or fallback is None:
+    if fallback is None:
+        return _with_causes_of_gate(facts, newest, gaps)
+    if all(map(_is_spare, gaps)):
         return gaps
     causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
     causes |= set(_rollout_causes(facts, newest))
@@ -103,14 +108,57 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     is_stalled = bool(causes) or _is_paused(facts, newest)
     excuses = dict(_halt_excuses(facts, newest, fallback, is_stalled=is_stalled))
     allowances = {excuses[each] for each in wrong & excuses.keys()}
-    if old.keys() - common:
+    edited = {facts.site_of_slot(each) for each in old.keys() - common - {newest.name}}
+    switched = {each for each in edited if _must_switch(facts, fallback, newest, each)}
+    if edited - switched:
         allowances.add(Allowance.HALF_EDITED)
     halted = replace(halted, allowances=frozenset(allowances))
     wrong -= excuses.keys()
     down = (each.with_causes_of(old[each.subject]) for each in gaps if each.subject in wrong)
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
-    return [halted, *(each if each.subject in started else each.with_halt() for each in down)]
+    down = (each if each.subject in started else each.with_halt() for each in down)
+    mixed = (gap for site in sorted(switched) for gap in _mixed_layout_gaps(facts, newest, site))
+    return [halted, *down, *mixed]
+
+
+def _with_causes_of_gate(facts: Facts, newest: Deployment, gaps: list[Gap]) -> list[Gap]:
+    """A site keeps its whole layout while one of its new replicas cannot be placed."""
+    running = (each for each in facts.runs(newest.name) if each.is_running)
+    waiting = {
+        facts.devices[e.node].site for e in running if switches.is_outdated(facts, e, newest)
+    }
+    if not waiting:
+        return gaps
+    waiting.add("")
+    own = [e for e in gaps if e.subject == newest.name or facts.site_of_slot(e.subject) in waiting]
+    blocker = next((each for each in own if each.causes & PLACEMENT_CAUSES), None)
+    return [each.with_causes_of(blocker) if blocker and each in own else each for each in gaps]
+
+
+def _must_switch(facts: Facts, before: Deployment, after: Deployment, site: str) -> bool:
+    """Return whether an edit is a switch at a site. Numbered replicas have the site ""."""
+    devices = (name for name, each in facts.devices.items() if site in {"", each.site})
+    return all(switches.is_switch(facts, before, after, each) for each in devices)
+
+
+def _mixed_layout_gaps(facts: Facts, newest: Deployment, site: str) -> list[Gap]:
+    """Return nothing if a site has the replicas of one revision that a halt may leave it at."""
+    revisions = [each for each in facts.history(newest.name) if each.version >= newest.fallback]
+    slots = [dict(facts.slots(each)).keys() for each in revisions]
+    common = set(slots[0]).intersection(*slots)
+    gaps: list[Gap] = []
+    for revision, wanted in zip(revisions, slots, strict=True):
+        gaps = [
+            each
+            for each in _revision_gaps(facts, revision)
+            if each.subject not in {newest.name, *common} and not each.causes
+            if each.is_outage or each.subject not in wanted
+            if facts.site_of_slot(each.subject) == site
+        ]
+        if not gaps:
+            break
+    return gaps
 
 
 def _halt_excuses(

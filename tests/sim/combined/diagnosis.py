@@ -9,10 +9,9 @@ from edge.model import conditions
 from edge.names import deployment_of, workload_of
 from edge.tools.ctl import health_rows
 from edge.tools.ctl.fleet.fleet import open_fleet
-from tests.sim.combined.convergence import Cause, Gap
+from tests.sim.combined.convergence import PLACEMENT_CAUSES, Cause, Gap
 from tests.sim.combined.failures import Rule
 
-PLACEMENT_CAUSES = {Cause.NO_DEVICE, Cause.NO_SECRET, Cause.NO_VALUE, Cause.DATA_ELSEWHERE}
 KINDS_BY_CAUSE = {
     Cause.BAD_REVISION: {
         Kind.REPLICA_FAILING,

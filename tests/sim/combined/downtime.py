@@ -14,7 +14,7 @@ from edge.names import deployment_of, parts_of, workload_of
 from edge.placement.replica_revisions import is_superseded
 from edge.tools.sim.device.runtime import IMAGE_PULL_SECONDS, SLOW_STOP_SECONDS, ContainerRun
 from edge.tools.sim.network import BROKER, links_of_host
-from tests.sim.combined import affected_sites, convergence
+from tests.sim.combined import affected_sites, convergence, switches
 from tests.sim.combined.convergence import Cause
 from tests.sim.combined.facts import Facts, is_within_hours, signed_at
 from tests.sim.combined.failures import Allowance, Limit, Rule
@@ -130,11 +130,27 @@ class DowntimeMonitor:
         revisions = [facts.revision(run), *self._superseded(run), *recent, facts.newest[name]]
         requests = []
         for revision in {e.version: e for e in map(self._in_force, revisions)}.values():
+            if self._waits_at_gate(run, revision):
+                continue
             same = [each for each in facts.slots(revision) if is_same_replica(facts, run, *each)]
             if not same or same[0][1].run:
                 return []
             requests.append(_Request(revision, *same[0]))
         return requests
+
+    def _waits_at_gate(self, run: ContainerRun, revision: Deployment) -> bool:
+        """Return whether a site keeps its layout, because a device was down before the deploy."""
+        facts = self._facts
+        own = facts.revision(run)
+        if run.was_stopped or revision.version <= own.version:
+            return False
+        members = facts.site_of(run.node) - facts.revoked
+        down = (each for each in members if not self._has_daemon(each))
+        was_down = any(
+            self._heard_at.get(e, 0.0) + POLL_INTERVAL < signed_at(revision) for e in down
+        )
+        is_gated = was_down and switches.needs_gate(own, revision)
+        return is_gated and switches.is_outdated(facts, run, revision)
 
     def _superseded(self, run: ContainerRun) -> list[Deployment]:
         """Return the superseded revisions that a replica may be at without a new container."""
@@ -241,6 +257,51 @@ class DowntimeMonitor:
         if self._awaits_dependency(request, alive):
             yield Limit.DEPENDENCY
         yield from convergence.find_causes(facts, request.revision, request.slot, workload)
+        yield from self._switch_limits(replica.run, request, alive)
+
+    def _switch_limits(
+        self, run: ContainerRun, request: _Request, alive: set[str]
+    ) -> Iterator[Limit]:
+        if self._awaits_rollback(run, alive):
+            yield Limit.ROLLBACK_NEEDS_HUB
+        if self._awaits_barrier(run, request.revision):
+            yield Limit.BARRIER
+
+    def _awaits_rollback(self, run: ContainerRun, alive: set[str]) -> bool:
+        """Return whether a failed layout keeps a replica down at a site that lacks the hub."""
+        facts = self._facts
+        failed = facts.newest[deployment_of(run.slot)]
+        target = facts.fallback(failed)
+        if target is None or all(map(facts.reaches_hub, alive)):
+            return False
+        if not (
+            facts.is_rolled_back(failed) and switches.is_switch(facts, target, failed, run.node)
+        ):
+            return False
+        local = [each for each in facts.runs(failed.name) if each.node in facts.site_of(run.node)]
+        edited = [e.began_at for e in local if switches.is_outdated(facts, e, target)]
+        reachable = (each for each in local if each.node in alive)
+        restored = [e.began_at for e in reachable if switches.is_outdated(facts, e, failed)]
+        if max(edited, default=0.0) <= max(restored, default=0.0):
+            return False
+        same = [each for each in facts.slots(failed) if is_same_replica(facts, run, *each)]
+        return not same or any(convergence.find_causes(facts, failed, *same[0]))
+
+    def _awaits_barrier(self, run: ContainerRun, revision: Deployment) -> bool:
+        """Return whether a switch may have removed a replica, and must wait for a silent device."""
+        facts = self._facts
+        runs = facts.runs(revision.name)
+        site = facts.site_of(run.node)
+        # A rollback may remove a container of the failed revision that has never served.
+        last = next(e for e in reversed(runs) if is_same_replica(facts, run, e.slot, e.workload))
+        if not switches.is_outdated(facts, last, revision):
+            return False
+        before = facts.revision(last)
+        awaited = site
+        if switches.switches_all_sites(before, revision):
+            awaited = site.union(*(facts.site_of(each.node) for each in runs))
+        revoked = set[str]().union(*(facts.known_revocations[e] for e in site - self._silent))
+        return switches.is_blocked_by(facts, before, revision, (awaited & self._silent) - revoked)
 
     def _is_move_interrupted(self, replica: _Replica, request: _Request) -> bool:
         """Return whether a replica has stopped for a move, and one of its sites has a fault."""

@@ -10,6 +10,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of, replica_of, workload_of
 from edge.tools.sim.device.runtime import ContainerRun
+from tests.sim.combined import switches
 from tests.sim.combined.affected_sites import sites_of
 from tests.sim.combined.convergence import with_dependencies
 from tests.sim.combined.edgectl import Process
@@ -93,14 +94,14 @@ def _awaited_devices(facts: Facts, slot: str, workload: Workload) -> set[str]:
     return set[str]().union(*map(facts.site_of, allowed)) if workload.site_needs else allowed
 
 
-def check_exclusive(facts: Facts, revision: Deployment, process: Process) -> Iterator[str]:
-    """The output says so if a ``strict`` replica still has a container without a lease."""
-    is_reported = "not yet exclusive" in process.output.lower()
-    strict = {slot for slot, each in facts.slots(revision) if each.failover == "strict"}
-    for run in facts.running():
-        is_old = run.slot in strict and not run.is_strict and run.started_in < revision.version
-        if is_old and not facts.is_excused({Allowance.NOT_YET_EXCLUSIVE: is_reported}):
-            yield f"{run.slot} runs on {run.node} without a lease"
+def check_switched(facts: Facts, revision: Deployment) -> Iterator[str]:
+    """No site still has an earlier layout, not even one that waits for an offline device."""
+    for run in facts.runs(revision.name):
+        if not run.is_running or run.was_stopped or run.started_in >= revision.version:
+            continue
+        is_outdated = switches.is_outdated(facts, run, revision)
+        if is_outdated and not switches.may_outlast_switch(facts, run, revision, facts.now):
+            yield f"{run.slot} runs on {run.node} with the layout of revision {run.started_in}"
 
 
 def _may_be_paused(facts: Facts, revision: Deployment, workload: Workload, since: float) -> bool:

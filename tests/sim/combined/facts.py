@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from itertools import product
-from math import ceil
+from math import ceil, inf
 
 from msgspec.structs import replace
 
@@ -20,7 +20,7 @@ from edge.model import Workload, control_labels
 from edge.names import deployment_of, parts_of, site_and_number
 from edge.tools.sim import fleet
 from edge.tools.sim.device.runtime import FAULT_VARIABLE, ContainerRun
-from edge.tools.sim.network import BROKER, HUB, DirectedLink
+from edge.tools.sim.network import BROKER, HUB
 from edge.tools.sim.simulation import Simulation
 from edge.util.units import DAY, HOUR, MINUTE
 from tests.sim.combined.stop_log import StopLog, held_workload
@@ -64,6 +64,7 @@ class Facts:
         self.lost: set[str] = set()
         """The devices that have failed for good."""
         self.revoked: set[str] = set()
+        self.revoked_at: dict[str, float] = {}
         self.known_revocations: dict[str, set[str]] = defaultdict(set)
         """For each device, `revoked` when the hub could last reach it."""
         self.clock_offsets = {0.0}
@@ -76,8 +77,6 @@ class Facts:
         """The periods in which each device was down, out of reach or hit by another fault."""
         self.evictions: list[tuple[str, float]] = []
         """When each device was drained, relabelled or revoked."""
-        self._cuts: list[tuple[float, set[DirectedLink]]] = [(0.0, set())]
-        """The broken links, from each time at which they changed."""
         self._has_left_data = False
         simulation.injector.data_monitor.must_keep_data = self._must_keep_data
         simulation.kernel.at(3.0, self._sample)
@@ -98,6 +97,7 @@ class Facts:
             case Revocation():
                 self.revoked = {self.simulation.environment.names[e] for e in document.devices}
                 self.evictions += [(name, self.now) for name in self.revoked]
+                self.revoked_at = dict.fromkeys(self.revoked, self.now) | self.revoked_at
             case Control():
                 self.controls[document.name, document.target].append(document.action)
             case Node():
@@ -139,12 +139,6 @@ class Facts:
         is_off = not self.simulation.nodes[run.node].is_on
         return is_off and bool(periods) and periods[-1][0] <= run.began_at
 
-    def cut_off_from(self, device: str, at: float) -> set[str]:
-        """Return the neighbours that neither a device nor the hub could reach at a time."""
-        cuts = next(links for since, links in reversed(self._cuts) if since <= at)
-        unreachable = (each for each in self.site_of(device) if (device, each) in cuts)
-        return {each for each in unreachable if (BROKER, each) in cuts}
-
     def mark_disturbed(self, name: str, until: float) -> None:
         periods = self._disturbances[name]
         if periods and periods[-1][1] + RECOVERY_SECONDS > self.now:
@@ -179,10 +173,13 @@ class Facts:
         return any(each.text.startswith(done) for each in self.simulation.trace.lines)
 
     def is_rolled_back(self, revision: Deployment) -> bool:
-        """Return whether the hub has announced that all devices go back."""
+        return self.rolled_back_at(revision) < inf
+
+    def rolled_back_at(self, revision: Deployment) -> float:
+        """Return when the hub announced that all devices go back, or infinity."""
         subject = f"{revision.name} revision {revision.version}"
         texts = tuple(f"{subject} {each}" for each in ("is rolling back", "failed,", "was aborted"))
-        return any(each.text.startswith(texts) for each in self.simulation.trace.lines)
+        return next((e.at for e in self.simulation.trace.lines if e.text.startswith(texts)), inf)
 
     def has_failed(self, revision: Deployment) -> bool:
         """Return whether a revision was aborted, or has failed on at least one device."""
@@ -308,15 +305,18 @@ class Facts:
                 return False
         return True
 
-    def _sample(self) -> None:
+    def reaches_hub(self, name: str) -> bool:
         simulation = self.simulation
         network = simulation.network
-        if set(network.cuts) != self._cuts[-1][1]:
-            self._cuts.append((self.now, set(network.cuts)))
+        daemon = simulation.nodes[name].daemon
         has_hub = simulation.hub.session.is_up and network.is_connected(HUB, BROKER)
+        is_online = daemon is not None and daemon.hub.session.is_up
+        return has_hub and is_online and network.is_connected(name, BROKER)
+
+    def _sample(self) -> None:
+        simulation = self.simulation
         for name, device in simulation.nodes.items():
-            is_online = device.daemon is not None and device.daemon.hub.session.is_up
-            is_linked = has_hub and is_online and network.is_connected(name, BROKER)
+            is_linked = self.reaches_hub(name)
             if not (is_linked and device.is_working) and name not in self.revoked:
                 self.mark_disturbed(name, self.now)
             if is_linked:

@@ -17,6 +17,7 @@ class Rule(StrEnum):
     """The invariants of every simulation, which include lost data."""
     TWO_COPIES = "two copies"
     TWO_WRITERS = "two writers"
+    TWO_LAYOUTS = "two layouts"
     OLD_REVISION = "old revision"
     LEAK = "leak"
     FALSE_SUCCESS = "false success"
@@ -48,16 +49,8 @@ MINOR_RULES = {
 
 
 class Limit(StrEnum):
-    """Why a replica may be down or run twice for now. See also `convergence.Cause`."""
+    """Why a replica may be down for now. See also `convergence.Cause`."""
 
-    BECOMING_STRICT = (
-        "an `available` copy is out of reach (concepts/strict-mode.md#changing-the-mode)"
-    )
-    LEAVING_STRICT = (
-        "most voters missed a change to `none` (concepts/strict-mode.md#changing-the-mode)"
-    )
-    NO_PAIR = "a rename has also changed the mode (concepts/strict-mode.md#renames)"
-    NAME_KEPT = "a rename also edits and reuses a name (concepts/strict-mode.md#renames)"
     NO_FAILOVER = "the replica cannot fail over (concepts/failover.md#choosing-a-failover-mode)"
     NO_STANDBY = "no neighbour qualifies (concepts/failover.md#takeover-order)"
     NO_MAJORITY = "too few devices are connected (concepts/strict-mode.md#voters-and-quorum)"
@@ -67,6 +60,8 @@ class Limit(StrEnum):
     NO_COPY = "no standby has a recent copy (guides/replication.md#when-a-device-is-lost)"
     MOVING = "a move needs both devices and the hub (concepts/strict-mode.md#planned-moves)"
     DEPENDENCY = "a dependency is not ready (reference/manifest.md#start-order)"
+    BARRIER = "a silent device has yet to confirm a layout switch (guides/layout-edits.md)"
+    ROLLBACK_NEEDS_HUB = "only the hub rolls back a failed layout edit (guides/layout-edits.md)"
 
 
 class Allowance(StrEnum):
@@ -81,9 +76,7 @@ class Allowance(StrEnum):
     CANCELLED_MOVE = "a move has left a copy (guides/replication.md#move-a-workload-with-its-data)"
     # Convergence
     CORDONED = "a cordoned device gets no new replica (reference/edgectl.md#edgectl-node-cordon)"
-    HALF_EDITED = (
-        "a halt has left a layout half changed (guides/rollouts.md#effect-on-other-devices)"
-    )
+    HALF_EDITED = "a halt has left some devices edited (guides/rollouts.md#effect-on-other-devices)"
     EARLIER_REVISION = (
         "a pause keeps an earlier revision (guides/rollouts.md#effect-on-other-devices)"
     )
@@ -119,9 +112,6 @@ class Allowance(StrEnum):
         "a dependency fails in both revisions (guides/rollouts.md#effect-on-other-devices)"
     )
     STEP_UNFINISHED = f"a deploy has not waited for a run-once job with `needs` {UNDOCUMENTED}"
-    NOT_YET_EXCLUSIVE = (
-        "a container from before `strict` is reported (concepts/strict-mode.md#changing-the-mode)"
-    )
     DRAIN_WARNED = (
         "a warning names a replica that has no device (reference/edgectl.md#edgectl-node-drain)"
     )

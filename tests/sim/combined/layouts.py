@@ -1,9 +1,11 @@
 """The oracle's own reading of what a layout edit is (guides/layout-edits.md)."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any
 
+from edge.documents import Deployment
+from edge.model import Workload
 from tests.sim.combined.script import Command, Script
 
 
@@ -19,9 +21,30 @@ class Row:
     is_grouped: bool
     is_replicated: bool
     is_job: bool
+    has_leader: bool = False
+
+    def needs_new_container(self, other: Row) -> bool:
+        return replace(self, is_replicated=other.is_replicated) != other
 
 
 type Layout = frozenset[Row]
+
+
+def signed_row(revision: Deployment, workload: Workload) -> Row:
+    return Row(
+        name=workload.name,
+        separator=_separator(workload.every),
+        failover=workload.failover,
+        volumes=frozenset(each.source for each in workload.volumes if not each.read_only),
+        is_grouped=revision.together,
+        is_replicated=bool(workload.replicate),
+        is_job=bool(workload.run),
+        has_leader=bool(workload.leader),
+    )
+
+
+def signed_layout(revision: Deployment) -> Layout:
+    return frozenset(signed_row(revision, each) for each in revision.workloads)
 
 
 def is_layout_edit(before: Layout, after: Layout) -> bool:
@@ -29,6 +52,21 @@ def is_layout_edit(before: Layout, after: Layout) -> bool:
     is_constrained = any(e.volumes or e.is_grouped or e.failover == "strict" for e in rows)
     changes_mode = len({(e.name, e.failover) for e in rows}) > len({e.name for e in rows})
     return is_constrained or changes_mode
+
+
+def is_switch(before: Layout, after: Layout, site_size: int) -> bool:
+    """Return whether a site makes a layout edit as a whole, and not each device alone."""
+    old_names = {each.name for each in before}
+    new_names = {each.name for each in after}
+    may_rename = bool(old_names - new_names and new_names - old_names)
+
+    def is_local(row: Row) -> bool:
+        is_per_device = row.separator == "@" and not row.has_leader
+        is_alone = row.separator == "~" and site_size == 1
+        is_pinned = row.failover == "none" and not (row.is_replicated or row.is_grouped)
+        return is_per_device or is_alone or (is_pinned and not may_rename)
+
+    return is_layout_edit(before, after) and not all(map(is_local, before ^ after))
 
 
 def has_layout_edit(script: Script) -> bool:

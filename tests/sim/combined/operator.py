@@ -196,7 +196,7 @@ class Operator:
                 yield from effects.check_removed(facts, name, kept, process.began_at)
             if not line.startswith("stop"):
                 yield from effects.check_deployed(facts, revision, process)
-                yield from effects.check_exclusive(facts, revision, process)
+                yield from effects.check_switched(facts, revision)
 
         return check
 

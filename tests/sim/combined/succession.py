@@ -4,19 +4,16 @@ The manifests name each program in a variable, which a rename keeps and Tutti do
 """
 
 from collections.abc import Iterator
-from itertools import combinations, pairwise
-
-from msgspec.structs import replace
+from itertools import combinations
 
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of, parts_of, workload_of
-from edge.rollout.replacement import container_spec
-from edge.tools.sim.device.runtime import SLOW_STOP_SECONDS, ContainerRun
+from edge.tools.sim.device.runtime import ContainerRun
 from edge.tools.sim.results import invariants
 from tests.sim.combined.default_rollout import keeps_program
 from tests.sim.combined.facts import Facts
-from tests.sim.combined.failures import Allowance, Limit, Rule
+from tests.sim.combined.failures import Allowance, Rule
 
 PROGRAM_VARIABLE = "PROGRAM"
 
@@ -54,17 +51,9 @@ def find_double_runs(facts: Facts) -> Iterator[str]:
         overlap = invariants.find_overlap(first, second, facts.now)
         if overlap is None or not _are_copies(facts, first, second):
             continue
-        if first.slot != second.slot and first.is_strict != second.is_strict:
-            facts.exemptions.add(Limit.NO_PAIR.name)
-        elif _is_name_kept(facts, first, second):
-            facts.exemptions.add(Limit.NAME_KEPT.name)
-        elif _is_becoming_strict(facts, overlap):
-            facts.exemptions.add(Limit.BECOMING_STRICT.name)
-        elif _has_majority_missed_pinning(facts, overlap):
-            facts.exemptions.add(Limit.LEAVING_STRICT.name)
-        elif not facts.is_excused({Allowance.JUST_RESUMED: _has_just_resumed(overlap)}):
+        if not facts.is_excused({Allowance.JUST_RESUMED: _has_just_resumed(overlap)}):
             period = f"for {overlap.seconds:.1f} s from {overlap.at:.1f} s"
-            yield f"{Rule.TWO_COPIES}: {_describe(first)} and {_describe(second)}, {period}"
+            yield f"{Rule.TWO_COPIES}: {describe(first)} and {describe(second)}, {period}"
 
 
 def _are_copies(facts: Facts, first: ContainerRun, second: ContainerRun) -> bool:
@@ -73,32 +62,6 @@ def _are_copies(facts: Facts, first: ContainerRun, second: ContainerRun) -> bool
         return False
     # A name may be reused for another program, which may then run beside a `strict` one.
     return program(facts.workload(first)) == program(facts.workload(second))
-
-
-def _is_name_kept(facts: Facts, *runs: ContainerRun) -> bool:
-    """Return whether one deploy gave a container's name to another program.
-
-    Only the oracle's variable distinguishes that from an update of the workload with that name,
-    unless the renamed program has kept its settings.
-    """
-    first, second = (container_spec(replace(facts.workload(each), name="")) for each in runs)
-    if first == second:
-        return False
-    names = {workload_of(each.slot) for each in runs}
-    if len(names) == 1 or not any(names <= {*facts.revision(e).workloads_by_name} for e in runs):
-        return False
-    return any(
-        program(old) != program(after.workloads_by_name.get(old.name, old))
-        for before, after in pairwise(_revisions_between(facts, *runs))
-        for old in before.workloads
-        if old.name in names
-    )
-
-
-def _revisions_between(facts: Facts, *runs: ContainerRun) -> list[Deployment]:
-    numbers = [each.started_in for each in runs]
-    history = facts.history(deployment_of(runs[0].slot))
-    return [each for each in history if min(numbers) <= each.version <= max(numbers)]
 
 
 def find_double_writers(facts: Facts) -> Iterator[str]:
@@ -118,7 +81,7 @@ def find_double_writers(facts: Facts) -> Iterator[str]:
             is_shared = any(_is_blue_green(revision) and names & each for revision, each in users)
             if not facts.is_excused({Allowance.BLUE_GREEN_VOLUME: is_shared}):
                 period = f"had {volume} for {overlap.seconds:.1f} s from {overlap.at:.1f} s"
-                yield f"{Rule.TWO_WRITERS}: {_describe(first)} and {_describe(second)} {period}"
+                yield f"{Rule.TWO_WRITERS}: {describe(first)} and {describe(second)} {period}"
 
 
 def _volume_users(revision: Deployment, volume: str) -> set[str]:
@@ -134,33 +97,6 @@ def _has_just_resumed(overlap: invariants.SplitBrain) -> bool:
     ended_at = overlap.first.ended_at or float("inf")
     grace = invariants.FENCED_AFTER_RESUME_SECONDS
     return any(at <= overlap.at and ended_at <= at + grace for _, at in overlap.first.sleeps)
-
-
-def _is_becoming_strict(facts: Facts, overlap: invariants.SplitBrain) -> bool:
-    """Return whether an ``available`` copy, which no lease stops, only outlasted a fault."""
-    other, strict = sorted((overlap.first, overlap.second), key=lambda each: each.is_strict)
-    if other.is_strict or other.node == strict.node:
-        return False
-    is_leaving_strict = other is overlap.second and other.started_in > strict.started_in
-    if is_leaving_strict or facts.workload(other).failover != "available":
-        return False
-    end = min(each.ended_at or facts.now for each in (other, strict))
-    return bool(
-        {other.node, strict.node} & facts.disturbed_between(end - SLOW_STOP_SECONDS[1], end)
-    )
-
-
-def _has_majority_missed_pinning(facts: Facts, overlap: invariants.SplitBrain) -> bool:
-    """Return whether a ``strict`` copy ran only while a split hid an update to ``none``."""
-    pinned, strict = sorted((overlap.first, overlap.second), key=lambda each: each.is_strict)
-    if facts.workload(pinned).failover != "none" or pinned.started_in <= strict.started_in:
-        return False
-    own = (e for e in facts.simulation.container_runs if e.slot == pinned.slot and not e.is_strict)
-    pinned_at = min(each.began_at for each in own if each.started_in > strict.started_in)
-    must_stop_at = max(pinned_at, overlap.at + overlap.seconds - SLOW_STOP_SECONDS[1])
-    unaware = facts.cut_off_from(pinned.node, pinned_at)
-    unaware &= facts.cut_off_from(pinned.node, must_stop_at)
-    return strict.node in unaware and 2 * len(unaware) > len(facts.site_of(pinned.node))
 
 
 def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
@@ -182,8 +118,8 @@ def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
         if not facts.is_excused(
             {Allowance.BLUE_GREEN_VOLUME: _is_blue_green(facts.revision(last))}
         ):
-            opened = f"{_describe(run)} opened {volume} at {run.began_at:.1f} s"
-            yield f"{Rule.OLD_REVISION}: {opened}, after {_describe(last)}"
+            opened = f"{describe(run)} opened {volume} at {run.began_at:.1f} s"
+            yield f"{Rule.OLD_REVISION}: {opened}, after {describe(last)}"
 
 
 def _keeps_new_program(facts: Facts, failed: Deployment, writer: ContainerRun) -> bool:
@@ -200,6 +136,6 @@ def _rolls_back_to(failed: Deployment, version: int) -> bool:
     return failed.rollout is not None and version < failed.version - 1
 
 
-def _describe(run: ContainerRun) -> str:
+def describe(run: ContainerRun) -> str:
     assert run.workload is not None
     return f"{run.slot} (revision {run.started_in}, {run.workload.failover}) on {run.node}"
