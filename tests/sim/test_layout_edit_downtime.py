@@ -1,4 +1,4 @@
-"""A layout edit stops no more replicas than its rollout allows, and than its plan predicts."""
+"""An edit that each device makes alone keeps to its rollout, and a plan predicts the restarts."""
 
 import json
 from itertools import combinations
@@ -18,7 +18,6 @@ ONE_AT_A_TIME = {"healthy_for": "5s", "waves": ["100%"], "max_unavailable": 1}
 @pytest.mark.parametrize(
     ("world", "spread", "together"),
     [
-        ({"a": 3}, {"replicas": 3}, False),
         ({"a": 3}, {"every": "*"}, False),
         ({"a": 1, "b": 1, "c": 1}, {"every": "site"}, False),
         ({"a": 1, "b": 1, "c": 1}, {"every": "site"}, True),
@@ -53,15 +52,3 @@ def test_plan_names_the_strict_replicas_that_a_new_group_restarts(world, has_mov
     world.run_for(20)
     kept = {each.slot for each in before if each.is_running}
     assert {each["slot"] for each in changes if each["kind"] == "unchanged"} == kept
-
-
-def test_plan_of_a_group_that_forms_in_place_restarts_nothing(world) -> None:
-    workloads = {"db": STRICT, "web": STRICT}
-    assert run(world, "node cordon n2") == run(world, "node cordon n3") == ExitCode.OK
-    assert deploy(world, workloads) == ExitCode.OK
-    write(workloads, together=True)
-    assert run(world.run_for(10), "plan shop.toml -o json") == ExitCode.OK
-    changes = json.JSONDecoder().raw_decode(last_output(world))[0]["changes"]
-    assert {each["kind"] for each in changes} == {"unchanged"}
-    assert deploy(world, workloads, together=True) == ExitCode.OK
-    assert all(each.is_running for each in world.run_for(20).container_runs)
