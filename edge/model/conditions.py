@@ -32,6 +32,7 @@ PAUSE_HOLDS = frozenset({HOURS_HOLD, STOP_HOLD})
 """The codes of the holds that stop a replica without counting as an outage."""
 WINDOW_HOLD = "window"
 BUSY_HOLD = "busy"
+SWITCH_HOLD = "switch"
 COPIES_HOLD = "copies"
 DELAY_HOLDS = frozenset({WINDOW_HOLD, BUSY_HOLD, COPIES_HOLD})
 """The codes of the holds with which a site delays an update for as long as it needs."""

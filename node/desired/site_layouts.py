@@ -115,11 +115,9 @@ class SiteLayouts(Struct, kw_only=True):
         self._revisions = {key: each for key, each in self._revisions.items() if key in kept}
 
     def listed_switches(self) -> dict[str, Switch]:
-        """Return each deployment's last switch in the failover plan or the assignment."""
+        """Return the switches in the site's failover plan, by deployment."""
         plan = self.ledger.plan
-        assignment = self.ledger.assignment
-        listed = (*(assignment.switches if assignment else ()), *(plan.switches if plan else ()))
-        return {each.deployment: each for each in sorted(listed, key=lambda each: each.number)}
+        return {each.deployment: each for each in plan.switches} if plan else {}
 
     def switched_revisions(self) -> frozenset[tuple[str, int]]:
         return frozenset((name, each.first) for name, each in self.records.items() if each.number)

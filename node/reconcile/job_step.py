@@ -80,7 +80,7 @@ def _stop_actions(inputs: ReplicaStepInput, job: JobState) -> tuple[Action, ...]
     stopped instead, because it might never finish. A shutdown stops every job, and so does a layout
     switch that changes it.
     """
-    if switch := next((e for e in inputs.replica.holds if e.code == holds.SWITCH_HOLD), None):
+    if switch := next((e for e in inputs.replica.holds if e.code == conditions.SWITCH_HOLD), None):
         running = (each for each in (inputs.current, *inputs.others) if each and each.is_running)
         return tuple(Stop(slot=e.slot, container=e.id, reason=switch.reason) for e in running)
     current = inputs.current

@@ -242,6 +242,10 @@ def _paused(inputs: ReplicaStepInput, hold: Blocker) -> ReplicaStep:
     if any(each.state in TRANSIENT_STATES and each.is_alive for each in containers):
         wake_at = inputs.now + TRANSIENT_STATE_POLL_INTERVAL
         return ReplicaStep(state="stopping", reason=reason, wake_at=wake_at)
+    if hold.code == conditions.SWITCH_HOLD:  # the new container takes over anonymous volumes
+        old = (each for each in containers if not each.volumes)
+        gone = teardown_actions(old, reason, inputs.secret_digests)
+        return ReplicaStep(state="waiting", reason=reason, actions=gone)
     if hold.code not in conditions.PAUSE_HOLDS:
         return ReplicaStep(state="waiting", reason=reason)
     if inputs.needs_image:

@@ -1,0 +1,158 @@
+"""Advances the rollouts and the sites' layout switches, within one scheduling decision.
+
+The rollouts see the fleet as if every site had the newest layout. If a site still waits for its
+switch afterwards, the scheduler runs again with that site's own revision.
+"""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.names import NodeName, Slot, deployment_of
+from hub.intake.scheduling import Schedule, SchedulingSnapshot, run_scheduler
+from hub.placement import (
+    site_revisions,
+    switch_gate,
+    switches,
+)
+from hub.placement.moves import DeploymentsToSchedule, SiteKey
+from hub.placement.switch_gate import GateInput
+from hub.placement.switches import Switches
+from hub.rollouts import (
+    manager,
+    site_switches,
+    units,
+)
+from hub.rollouts.manager import RolloutState
+from hub.store.state import HubState
+
+MAX_ROLLOUT_PASSES = 2
+"""How often one scheduler run may advance the rollouts.
+
+A second pass is needed after a rollout finishes or starts to roll back.
+"""
+
+
+class AdvancedRollouts(Struct, frozen=True, kw_only=True):
+    """The advanced rollouts. Their ``schedule`` is as if every site had switched its layout."""
+
+    schedule: Schedule
+    gate: GateInput
+    waits: Mapping[SiteKey, switch_gate.SiteWait]
+    states: Mapping[str, RolloutState]
+    records: manager.RolloutRecords
+
+
+def advance_rollouts(
+    state: HubState, snapshot: SchedulingSnapshot, reports_known_at: float, now: float
+) -> AdvancedRollouts:
+    specs = state.rollout_specs
+    targets = manager.deployments_to_schedule(
+        state.ledger.deployments, specs, state.rollout_records
+    )
+    result = _prospect(state, snapshot, targets, now)
+    for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
+        schedule = result.schedule
+        fleet = units.take_fleet_snapshot(
+            schedule.current, reports_known_at, schedule.placed.unplaced
+        )
+        switching = frozenset(switch_gate.switching_sites(result.gate))
+        fleet = replace(fleet, switching=switching, site_waits=result.waits)
+        places = schedule.desired.places
+        states = manager.advance_all_rollouts(specs, result.records, fleet, places, now)
+        records = manager.to_rollout_records(states)
+        before = targets
+        targets = manager.deployments_to_schedule(state.ledger.deployments, specs, records)
+        # A rollout that has finished or begun to roll back changes what must be placed.
+        result = result if targets == before else _prospect(state, snapshot, targets, now)
+        result = replace(result, states=states, records=records)
+        if targets == before:
+            break
+    return result
+
+
+def _prospect(
+    state: HubState, snapshot: SchedulingSnapshot, targets: DeploymentsToSchedule, now: float
+) -> AdvancedRollouts:
+    """Schedule ``targets`` at every site, and find what keeps the lagging sites from them."""
+    lagging = site_revisions.find_lagging(targets.deployments, snapshot.sites, state.cache.history)
+    schedule = run_scheduler(state, snapshot, targets, lagging, now)
+    scheduled = targets.deployments.items()
+    gate = GateInput(
+        targets=targets.deployments,
+        lagging=lagging,
+        sites=snapshot.sites,
+        statuses=snapshot.statuses,
+        history=state.cache.history,
+        last=state.assignments,
+        placed=replace(schedule.placed, places=schedule.desired.places),
+        emergencies={name for name, e in scheduled if state.ledger.is_emergency(name, e.version)},
+    )
+    waits = switch_gate.find_waits(gate)
+    return AdvancedRollouts(
+        schedule=schedule, gate=gate, waits=waits, states={}, records=state.rollout_records
+    )
+
+
+def switch_sites(
+    state: HubState, snapshot: SchedulingSnapshot, rollouts: AdvancedRollouts, now: float
+) -> tuple[Switches, Schedule]:
+    """Begin the layout switches that are due, and schedule each other site from its revision."""
+    gate = rollouts.gate
+    turns = site_switches.find_turns(switch_gate.switching_sites(gate), rollouts.states, now)
+    newest = {name: each.version for name, each in state.ledger.deployments.items()}
+    switching = switches.decide(gate, rollouts.waits, turns, newest)
+    schedule = rollouts.schedule
+    names = {name for name, _ in switching.waits}
+    lagging = {k: e for k, e in gate.lagging.items() if k[0] in names and k not in switching.begun}
+    revisions = site_revisions.by_site(
+        gate.targets, lagging, snapshot.statuses, snapshot.last_nodes
+    )
+    if lagging:
+        rolling = schedule.targets.rolling | names
+        targets = replace(schedule.targets, deployments=revisions, rolling=rolling)
+        schedule = run_scheduler(state, snapshot, targets, gate.lagging, now)
+    desired = schedule.desired
+    places = desired.places
+    versions = _revisions(state, snapshot, rollouts.states)
+    desired = replace(
+        desired,
+        versions=switches.align_revisions(gate, switching, revisions, places, versions),
+        switches=switching.by_site(),
+        upcoming=switching.upcoming,
+        withheld=switches.awaiting_other_sites(gate, switching, places, snapshot.last_nodes),
+    )
+    return switching, replace(schedule, desired=desired)
+
+
+def awaiting_switch(
+    snapshot: SchedulingSnapshot, rollouts: AdvancedRollouts, switching: Switches
+) -> dict[Slot, tuple[NodeName, str]]:
+    """Return the new replicas that wait for their site's switch, with their device and why."""
+    if not switching.waits:
+        return {}
+    return {
+        slot: (node, f"site {site} {wait.reason}")
+        for slot, node in rollouts.gate.placed.places.items()
+        if slot not in snapshot.holders and (site := snapshot.statuses[node].site)
+        if (wait := switching.waits.get((deployment_of(slot), site)))
+    }
+
+
+def _revisions(
+    state: HubState, snapshot: SchedulingSnapshot, rollouts: Mapping[str, RolloutState]
+) -> dict[Slot, int]:
+    """Return the revision of each replica in a rollout. A bundle's revisions stay as exported."""
+    revisions = manager.revisions_by_replica(rollouts.values())
+    ahead = (state.assignments[device] for device in snapshot.awaited)
+    if bundled := {(each.node, e.slot): e.version for each in ahead for e in each.replicas}:
+        keys = ((unit.node, unit.slot) for each in rollouts.values() for unit in each.scope.units)
+        revisions |= {
+            Slot(slot): bundled[node, slot] for node, slot in keys if (node, slot) in bundled
+        }
+    if not snapshot.exported:
+        return revisions
+    return revisions | manager.revisions_ahead(
+        rollouts.values(), snapshot.exported, snapshot.holders
+    )
