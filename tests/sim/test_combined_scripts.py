@@ -17,7 +17,7 @@ from tests.sim.enumeration.transitions import DATABASE, OLD, ROLLING, STRICT, WE
 
 pytestmark = pytest.mark.timeout(600)
 ROOT = Path(__file__).parents[2]
-UNEXPLAINED_SCRIPTS = 87
+UNEXPLAINED_SCRIPTS = 86
 """The scripts from before `why` and `expect`. This number only goes down."""
 
 

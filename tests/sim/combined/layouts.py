@@ -85,7 +85,7 @@ def _written_layout(table: dict[str, Any]) -> Layout:
         Row(
             name=name,
             separator=_separator(each.get("every", "")),
-            failover=each.get("failover", "available"),
+            failover=_written_mode(each),
             volumes=frozenset(each.get("volumes", ())),
             is_grouped=bool(table.get("together")),
             is_replicated="replicate" in each,
@@ -93,6 +93,11 @@ def _written_layout(table: dict[str, Any]) -> Layout:
         )
         for name, each in table["workload"].items()
     )
+
+
+def _written_mode(workload: dict[str, Any]) -> str:
+    is_per_device = _separator(workload.get("every", "")) == "@"
+    return workload.get("failover", "none" if is_per_device else "available")
 
 
 def _separator(every: str) -> str:
