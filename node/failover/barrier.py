@@ -29,7 +29,7 @@ from node.failover.update_permits import GossipPublisher
 from node.lease.manager import LeaseManager
 lazy from node.desired import switch_readiness
 
-GOSSIP_PREFIX = "switch:"
+GOSSIP_PREFIX = "layout:"
 POLL_INTERVAL = 0.25
 """Seconds between checks while this device prepares for a switch, or has a promise to outlast."""
 
