@@ -102,7 +102,8 @@ def skips_gate(inputs: GateInput, name: str, site: str) -> bool:
     is_joint = (name, ANY_SITE) in inputs.lagging
     if not (inputs.sites[site].assigned.get(name) or is_joint):
         return True  # nothing serves there
-    return layouts.compare([own], inputs.targets[name]).is_one_sided
+    change = inputs.change(name, site)
+    return change.is_one_sided and layouts.compare([own], inputs.targets[name]).is_one_sided
 
 
 def _waits(
@@ -149,14 +150,19 @@ def _answer(device: DeviceStatus, target: Deployment) -> SiteWait | None:
 
 
 def _unplaced_workloads(inputs: GateInput) -> dict[SiteKey, set[str]]:
-    """Return the workloads that would have no replica at a site, or for `ANY_SITE` anywhere."""
+    """Return the workloads that would have no replica at a site, or lose one that is assigned.
+
+    The key for numbered replicas is `ANY_SITE`.
+    """
 
     def key_of(slot: str) -> SiteKey:
         return deployment_of(slot), site_and_number(slot)[0] or ANY_SITE
 
+    slots = {each.slot for each in inputs.placed.unplaced if parts_of(each.slot)[1] != "@"}
+    assigned = {place.slot for each in inputs.last.values() for place in each.replicas}
+    placed = {(key_of(e), workload_of(e)) for e in inputs.placed.places if e not in slots}
     unplaced: dict[SiteKey, set[str]] = {}
-    for slot in (each.slot for each in inputs.placed.unplaced if parts_of(each.slot)[1] != "@"):
-        unplaced.setdefault(key_of(slot), set()).add(workload_of(slot))
-    for slot in inputs.placed.places:
-        unplaced.get(key_of(slot), set()).discard(workload_of(slot))
+    for slot in slots:
+        if slot in assigned or (key_of(slot), workload_of(slot)) not in placed:
+            unplaced.setdefault(key_of(slot), set()).add(workload_of(slot))
     return unplaced
