@@ -57,7 +57,9 @@ def advance_rollouts(
         fleet = units.take_fleet_snapshot(
             schedule.current, reports_known_at, schedule.placed.unplaced
         )
-        switching = frozenset(switch_gate.switching_sites(result.gate))
+        switching = {
+            key: snapshot.sites[key[1]] for key in switch_gate.switching_sites(result.gate)
+        }
         fleet = replace(fleet, switching=switching, site_waits=result.waits)
         places = schedule.desired.places
         states = manager.advance_all_rollouts(specs, result.records, fleet, places, now)

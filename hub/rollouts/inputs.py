@@ -1,6 +1,6 @@
 """The input of a rollout: the deployment's revisions, and a snapshot of the fleet."""
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 
@@ -13,6 +13,7 @@ from edge.rollout.shapes import Rollout
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 from hub.placement.inputs import CurrentPlacement
+from hub.placement.site_revisions import Site
 from hub.placement.switch_gate import SiteWait
 
 ReplicaOnDevice = tuple[str, str]
@@ -60,7 +61,7 @@ class FleetSnapshot(Struct, frozen=True, kw_only=True):
     presence_known_at: float = 0.0
     """When a restarted hub will know which devices are online."""
     unplaced: tuple[Unplaced, ...] = ()
-    switching: Container[moves.SiteKey] = frozenset()
+    switching: Mapping[moves.SiteKey, Site] = field(default_factory=dict)
     """The sites that must switch their layout to get a deployment's scheduled revision."""
     site_waits: Mapping[moves.SiteKey, SiteWait] = field(default_factory=dict)
     """Why some of them may not yet."""
