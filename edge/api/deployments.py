@@ -81,6 +81,20 @@ class FailureRow(Struct, frozen=True, kw_only=True):
     ] = None
 
 
+class SwitchRow(Struct, frozen=True, kw_only=True):
+    """A site that waits for its layout switch, or has not finished it."""
+
+    site: str
+    code: Annotated[
+        str,
+        doc(
+            "before the switch: `offline`, `outdated`, `preparing`, `turn`, `window`, `busy` or "
+            "`copies`; during it: `switching`, or `blocked` by a silent device"
+        ),
+    ]
+    reason: Annotated[str, doc("what the site waits for, as a phrase that follows its name")] = ""
+
+
 class Status(Struct, frozen=True, kw_only=True):
     """The status of a deployment and its replicas."""
 
@@ -93,6 +107,7 @@ class Status(Struct, frozen=True, kw_only=True):
     replicas: tuple[ReplicaRow, ...] = ()
     failures: Annotated[tuple[FailureRow, ...], doc("failing replicas of the newest revision")] = ()
     has_conditions: HasConditionsFlag = False
+    switches: Annotated[tuple[SwitchRow, ...], doc("sites that lack the revision's layout")] = ()
 
 
 class Revision(Struct, frozen=True, kw_only=True):
@@ -194,6 +209,9 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
         ),
     ] = ()
     units: tuple[UnitRow, ...] = ()
+    switches: Annotated[
+        tuple[SwitchRow, ...], doc("sites that lack the revision's layout, in any phase")
+    ] = ()
 
     @property
     def nodes_not_rolled_back(self) -> list[str]:

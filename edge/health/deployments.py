@@ -11,7 +11,7 @@ from edge.health.rows import FleetRows
 from edge.model import conditions
 from edge.placement.volumes import named_volumes
 from edge.status import leadership
-from edge.status.rollout_status import ROLLBACK_PHASES
+from edge.status.rollout_status import REPAIR_ADVICE, ROLLBACK_PHASES
 from edge.util.text_utils import join_truncated, pluralise
 
 FIRST_START_MAX = 30.0
@@ -168,6 +168,8 @@ def _full_primaries(group: Sequence[ReplicaRow], at_site: str) -> Iterator[Probl
 def _outage_advice(rows: FleetRows, row: ReplicaRow) -> str:
     if advice := recovery.data_wait_advice(rows, row):
         return advice
+    if conditions.find(row, conditions.HOLD, conditions.SWITCH_HOLD):
+        return f"if this lasts, {REPAIR_ADVICE}"
     name = row.deployment
     is_rolled_back = any(e.name == name and e.phase in ROLLBACK_PHASES for e in rows.rollouts)
     has_data = any(map(named_volumes, rows.ledger.deployments[name].workloads))

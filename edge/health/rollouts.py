@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 from edge.api.deployments import RolloutRow
-from edge.health.problems import Kind, Problem, deployment_subject
+from edge.health.problems import Kind, Problem, Subject, deployment_subject
 from edge.health.rows import FleetRows
-from edge.model import conditions
+from edge.model import conditions, switches
 from edge.names import workload_of
 from edge.status import rollout_status
 from edge.util.text_utils import join_truncated
@@ -50,6 +50,23 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
                 f" shows why; retry with {rollout_status.retry_command(row.name, row.version)}"
             )
             yield Problem(Kind.ROLLOUT_INCOMPLETE, subject, "error", summary, advice)
+
+
+def check_switches(rows: FleetRows) -> Iterator[Problem]:
+    """Yield what each site waits for in a layout switch, unless that is only its turn."""
+    for rollout in rows.rollouts:
+        name = rollout.name
+        for row in (each for each in rollout.switches if each.code != switches.TURN):
+            subject = Subject(f"{name} at {row.site}", site=row.site, deployment=name)
+            summary = f"layout switch of {name}: site {row.site} {row.reason}"
+            remedy = rollout_status.SWITCH_REMEDIES.get(row.code)
+            if remedy is None:
+                advice = f"edgectl rollout status {name}"
+                yield Problem(Kind.SWITCH_PENDING, subject, "notice", summary, advice)
+            elif row.code == switches.BLOCKED:
+                yield Problem(Kind.SWITCH_BLOCKED, subject, "error", summary, remedy)
+            else:
+                yield Problem(Kind.SWITCH_WAITING, subject, "warning", summary, remedy)
 
 
 def check_verification(rows: FleetRows) -> Iterator[Problem]:

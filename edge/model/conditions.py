@@ -104,7 +104,10 @@ UNVERIFIED_STOPPED = "stopped"
 UNVERIFIED_HARDWARE = "hardware"
 """The same for a replica that waits for hardware, or for a dependency that does."""
 NOT_EXCLUSIVE = "not-exclusive"
-"""``unconfirmed``: a change to ``strict`` is incomplete, because of ``problem``. Set by the hub."""
+"""``unconfirmed``: a change to ``strict`` is incomplete, because of ``problem``.
+
+UNTIL 0.8.0: only a hub of 0.6.0 sets it.
+"""
 SICK = "sick"
 """The replica's device is sick. The code is the `edge.model.sickness.Cause`. Set by the hub."""
 MAY_SERVE = "may-serve"

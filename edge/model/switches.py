@@ -11,6 +11,15 @@ SWITCHES_MAX = 256
 """The most deployments that one plan, assignment or report lists as switching."""
 SOURCES_MAX = 64
 
+# What a site waits for before its switch, besides `conditions.DELAY_HOLDS`.
+OFFLINE = "offline"
+OUTDATED = "outdated"
+PREPARING = "preparing"
+TURN = "turn"
+# The states of a switch that has begun.
+SWITCHING = "switching"
+BLOCKED = "blocked"
+
 
 class Switch(Value, frozen=True):
     """The hub's order that a site changes its layout. It is listed until all devices have finished.

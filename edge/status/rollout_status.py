@@ -1,23 +1,31 @@
 """Reads the API's status of a rollout, for both `edgectl`'s commands and `edge.health`."""
 
 from collections.abc import Iterable
+from itertools import islice
 
-from edge.api.deployments import RolloutRow, UnitRow
+from edge.api.deployments import RolloutRow, SwitchRow, UnitRow
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
-from edge.model import control_labels
+from edge.model import control_labels, switches
 from edge.model.conditions import BUSY_HOLD, COPIES_HOLD, UNVERIFIED_HARDWARE, WINDOW_HOLD
 from edge.names import workload_of
 from edge.placement import slot_kinds
 from edge.runs import dependencies
 from edge.trust import evidence, rule_evidence
-from edge.util.text_utils import join_truncated
+from edge.util.text_utils import join_truncated, names_by_reason
 
 MAX_SITES_IN_DETAIL = 5
 """With more sites, plans and progress are summarised by site."""
 ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
 ROLLBACK_PHASES = ROLLED_BACK_PHASES | {"going-back"}
 """The phases during and after a rollback."""
+REPAIR_ADVICE = "bring the device back, or switch it off and run `edgectl node revoke`"
+SWITCH_REMEDIES = {
+    switches.OFFLINE: f"{REPAIR_ADVICE}; `edgectl deploy --now` switches without it",
+    switches.OUTDATED: "upgrade the device with `edgectl upgrade`, and let its trial end",
+    switches.BLOCKED: REPAIR_ADVICE,
+}
+"""The codes with which a site's layout switch waits for an operator, and what to do."""
 
 
 def is_paused_by_operator(rollout: RolloutRow) -> bool:
@@ -34,6 +42,15 @@ def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
     cause = "the devices that tested the revision were revoked, or their reports are unusable"
     problem = f"{join_truncated(rollout.stranded)} cannot {verb} without health reports: {cause}"
     return problem, f"edgectl rollout {action} {rollout.name}"
+
+
+def describe_switches(rows: Iterable[SwitchRow]) -> list[str]:
+    """Return what sites wait for in a layout switch, and the remedies. Equal waits share a line."""
+    waits = [each for each in rows if each.code != switches.TURN]
+    by_reason = names_by_reason((each.site, each.reason) for each in waits)
+    lines = (f"site {join_truncated(sites)} {reason}" for reason, sites in by_reason.items())
+    codes = sorted({each.code for each in waits} & SWITCH_REMEDIES.keys())
+    return [*islice(lines, MAX_SITES_IN_DETAIL), *(SWITCH_REMEDIES[code] for code in codes)]
 
 
 def stuck_rollback_advice(rollout: RolloutRow) -> str:

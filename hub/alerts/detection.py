@@ -34,6 +34,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.ROLLOUT_FAILED: MINUTE,
     Kind.ROLLOUT_INCOMPLETE: MINUTE,
     Kind.ROLLBACK_INCOMPLETE: MINUTE,
+    Kind.SWITCH_WAITING: 10 * MINUTE,  # the device may only be rebooting, or on trial
     Kind.AWAITING_PROMOTION: DAY,  # the operator may be asleep
     Kind.UPGRADE_BLOCKED: 5 * MINUTE,  # the next try may succeed
     Kind.UPGRADE_WAITING: HOUR,  # beyond the limit of any busy probe

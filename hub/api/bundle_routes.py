@@ -1,6 +1,5 @@
 """The routes that export a site's offline bundle, and import the reports that it carries back."""
 
-from functools import partial
 from http import HTTPStatus
 
 from msgspec import Struct
@@ -15,6 +14,7 @@ from hub.api import bundle_rows, requests
 from hub.api.openapi import Route
 from hub.api.permissions import Access
 from hub.fleet.rate_limits import ResourceQuota
+from hub.intake.decision import SchedulingDecision
 from hub.intake.writer import StateWriter
 from hub.placement import offline_sites
 
@@ -53,9 +53,14 @@ class BundleRoutes(Struct):
             reason = join_truncated(f"{name}: {why}" for name, why in excluded.items())
             raise RequestError(HTTPStatus.CONFLICT, "no-devices", f"{problem}: {reason}")
         operator = state.ledger.operators[request.state.operator]
-        check = partial(bundle_rows.permission_problem, operator, included, now)
+
+        def check(decided: SchedulingDecision) -> str:
+            if reason := bundle_rows.permission_problem(operator, included, now, decided):
+                raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", f"{problem}: {reason}")
+            return bundle_rows.switch_problem(site, included, decided)
+
         if reason := await writer.sign_ahead(frozenset(each.device for each in included), check):
-            raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", f"{problem}: {reason}")
+            raise RequestError(HTTPStatus.CONFLICT, "conflict", f"{problem}: {reason}")
         text = "signed the site's assignments for an offline bundle"
         writer.emit_event("assigned", site, text, site=site, operator=operator.name)
         return requests.as_json(bundle_rows.site_export(writer.state, included, excluded))

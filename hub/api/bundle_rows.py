@@ -8,6 +8,7 @@ from edge.documents import Assignment, Operator, Report, kinds
 from edge.names import NodeName
 from edge.trust import Accepted, Refused, Verdict, authority
 from edge.util.text_utils import join_truncated
+from hub.api.switch_rows import switch_rows
 from hub.broker import messages, site_messages
 from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus
@@ -44,6 +45,19 @@ def permission_problem(
     if not outside:
         return ""
     return f"scope {scope.name} does not cover {join_truncated(outside)}; ask a fleet-wide operator"
+
+
+def switch_problem(site: str, members: Sequence[DeviceStatus], decided: SchedulingDecision) -> str:
+    """Return why a layout switch keeps a site from getting a bundle, or ""."""
+    switches = decided.switches
+    statuses = {each.name: each for each in members}
+    for name in sorted(name for name, at in (*switches.waits, *switches.listed) if at == site):
+        if any(each.site == site for each in switch_rows(switches, statuses, name)):
+            remedy = "connect the site's devices to the hub until it has switched"
+            if (name, site) in switches.waits or (name, site) in switches.begun:
+                remedy += f", or take the edit back with `edgectl rollout undo {name}`"
+            return f"{name} needs a layout switch there, which a bundle cannot carry; {remedy}"
+    return ""
 
 
 def site_export(

@@ -16,6 +16,7 @@ from edge.model.conditions import UNVERIFIED_HARDWARE, UNVERIFIED_STOPPED
 from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
 from edge.status.rollout_status import ROLLED_BACK_PHASES
+from hub.api.switch_rows import switch_rows
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.inputs import CurrentPlacement
 from hub.rollouts import delays, units
@@ -78,12 +79,14 @@ def build_rollout_status(snapshot: RolloutSnapshot, name: str) -> RolloutRow | N
 
 
 def decided_rollout_rows(snapshot: RolloutSnapshot) -> Iterator[RolloutRow]:
-    """Yield the rollouts as the hub last decided them, and failed ones that it does not manage.
+    """Yield the rollouts as the hub last decided them, and others that failed or must switch.
 
     Unlike `build_rollout_status`, this does not walk all devices for every deployment.
     """
     reports = (each.latest.report for each in snapshot.fleet.statuses.values() if each.latest)
     failed = {(each.deployment, each.version) for report in reports for each in report.failures}
+    switches = snapshot.fleet.switches
+    switching = {name for name, _ in (*switches.waits, *switches.listed)}
     for name, newest in sorted(snapshot.fleet.ledger.deployments.items()):
         if progress := snapshot.find_rollout(newest):
             row = _rollout_row(snapshot, newest, progress, progress.scope.units)
@@ -94,7 +97,7 @@ def decided_rollout_rows(snapshot: RolloutSnapshot) -> Iterator[RolloutRow]:
                 )
                 row = structs.replace(row, units=(*row.units, *strays))
             yield row
-        elif newest.rollout and (name, newest.version) in failed:
+        elif name in switching or (newest.rollout and (name, newest.version) in failed):
             yield _rollout_row(snapshot, newest, None, _replica_progress(snapshot, newest, None))
 
 
@@ -128,6 +131,7 @@ def _rollout_row(
         began_healthy=step.memory.began_healthy,
         stranded=snapshot.stranded.get(name, ()) if progress else (),
         units=tuple(_replica_row(each, step, snapshot.fleet) for each in replicas),
+        switches=switch_rows(snapshot.fleet.switches, snapshot.fleet.statuses, name),
     )
 
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.names import NodeName, Slot, deployment_of
+from edge.names import Slot
 from hub.intake.scheduling import Schedule, SchedulingSnapshot, run_scheduler
 from hub.placement import (
     site_revisions,
@@ -126,20 +126,6 @@ def switch_sites(
         withheld=switches.awaiting_other_sites(gate, switching, places, snapshot.last_nodes),
     )
     return switching, replace(schedule, desired=desired)
-
-
-def awaiting_switch(
-    snapshot: SchedulingSnapshot, rollouts: AdvancedRollouts, switching: Switches
-) -> dict[Slot, tuple[NodeName, str]]:
-    """Return the new replicas that wait for their site's switch, with their device and why."""
-    if not switching.waits:
-        return {}
-    return {
-        slot: (node, f"site {site} {wait.reason}")
-        for slot, node in rollouts.gate.placed.places.items()
-        if slot not in snapshot.holders and (site := snapshot.statuses[node].site)
-        if (wait := switching.waits.get((deployment_of(slot), site)))
-    }
 
 
 def _revisions(

@@ -18,6 +18,7 @@ from msgspec import Struct
 
 from edge.documents import Assignment, Deployment, schemas
 from edge.model import conditions
+from edge.model.switches import OFFLINE, OUTDATED, PREPARING, TURN
 from edge.names import NodeName, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Placement, layouts
 from edge.placement.layouts import LayoutChange
@@ -27,17 +28,12 @@ from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import ANY_SITE, SiteKey
 from hub.placement.site_revisions import Site, layout_status
 
-OFFLINE = "offline"
-OUTDATED = "outdated"
-PREPARING = "preparing"
-TURN = "turn"
-
 
 class SiteWait(Struct, frozen=True, order=True):
     """Why a site has yet to switch."""
 
     code: str
-    """One of the constants above, or of `conditions.DELAY_HOLDS`."""
+    """A constant of `edge.model.switches`, or one of `conditions.DELAY_HOLDS`."""
     reason: str
 
     @property

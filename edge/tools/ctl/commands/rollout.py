@@ -68,7 +68,7 @@ def status(opts: GlobalOptions, name: str) -> None:
         phase = "paused" if progress.failed else "rolling"
         view = replace(view, phase=phase, reason=progress.summary)
         lines = []
-    elif view.phase == "done" and outcome.updating_replicas(view):
+    elif view.phase == "done" and (view.switches or outcome.updating_replicas(view)):
         view = replace(view, phase="rolling")
     if progress.is_active or progress.offline:
         lines += (f"{name}: {progress.summary}", *(f"  {line}" for line in progress.details))

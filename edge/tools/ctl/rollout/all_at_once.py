@@ -54,6 +54,7 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
         wave=1,
         waves=1,
         units=replicas,
+        switches=status.switches,
     )
 
 

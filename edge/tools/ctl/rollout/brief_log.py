@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from edge.status.rollout_status import ROLLBACK_PHASES
+from edge.status.rollout_status import ROLLBACK_PHASES, describe_switches
 from edge.tools.ctl.hub.rollout_views import RolloutView
 from edge.tools.ctl.rollout import outcome, rollout_text
 
@@ -29,6 +29,7 @@ class BriefLog(Struct):
                 lines.append(rollout_text.phase_reason(rollout))
         lines += rollout_text.blocked_devices_hint(rollout)
         lines += rollout_text.offline_devices_hint(rollout)
-        if elapsed >= FIRST_STATUS_AFTER:  # every replica waits for its first reading
+        if elapsed >= FIRST_STATUS_AFTER:  # these waits are normal at first
             lines += rollout_text.missing_readings_hint(rollout)
+            lines += describe_switches(rollout.switches)
         return [line for line in (*lines, *self._statuses[-1:]) if line]

@@ -201,6 +201,9 @@ def _problem(rollout: RolloutView, action: RolloutAction, newest: int) -> tuple[
     if rollout.version > newest:
         problem = f"the hub reports revision {rollout.version} but does not provide its signed copy"
         return problem, "run `edgectl doctor`"
+    if rollout.switches and rollout.phase in {"idle", "done"} and not _is_rescue(rollout, action):
+        sites = join_truncated(each.site for each in rollout.switches)
+        return f"only the layout switch of site {sites} is left", FINISHED_PHASES["done"][1]
     if rollout.phase == "idle":
         return "no rollout is in progress", "rollouts need [rollout] and an earlier revision"
     if not rollout.fallback:

@@ -91,12 +91,13 @@ def fetch_lagging(
 ) -> Iterator[Deployment]:
     """Yield the old revisions that some replicas still run, except the rollback target.
 
-    This applies only if sites can delay their updates, by an update window or a ``busy`` probe. A
-    revision that cannot be loaded is skipped.
+    Unless sites can delay their updates, only assigned revisions count, such as that of a site that
+    waits for its layout switch. A revision that cannot be loaded is skipped.
     """
-    if newest is None or not newest.lets_sites_wait:
+    if newest is None:
         return
-    running = {row.revision for row in rows if row.deployment == newest.name}
+    own = [row for row in rows if row.deployment == newest.name]
+    running = {row.wanted for row in own} | {row.revision for row in own if newest.lets_sites_wait}
     numbers = [each for each in running if 0 < each < newest.version and each != newest.fallback]
     stored = fleet.hub.revisions(newest.name) if numbers else ()
     revision = newest

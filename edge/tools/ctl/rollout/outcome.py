@@ -2,7 +2,7 @@
 
 - Done: the hub reports it as done. Offline devices update when they reconnect. The hub never
   reopens a rollout, so it counts as in progress while all of its replicas are starting again,
-  or while a device that has reconnected is still updating.
+  while a device that has reconnected is still updating, or while a site has yet to switch.
 - Ready: both revisions of a blue-green rollout run, until the operator promotes.
 - Failed: it was rolled back or aborted, and all online devices run the previous revision, if
   there is one, or have timed out. While they are rolling back it is still in progress.
@@ -21,6 +21,7 @@ from edge.model.conditions import UNVERIFIED_HARDWARE, UNVERIFIED_STOPPED
 from edge.names import replica_of, workload_of
 from edge.status.rollout_status import (
     ROLLED_BACK_PHASES,
+    describe_switches,
     diagnose_blocked_devices,
     format_health,
     is_paused_by_operator,
@@ -103,7 +104,7 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
         return RolloutInProgress()
     if rollout.phase == "paused" or (rollout.phase == "done" and rollout.stranded):
         return RolloutStalled(problem=_stalled_message(rollout))
-    if rollout.phase in FINISHED_PHASES:
+    if rollout.phase in FINISHED_PHASES and not rollout.switches:
         waiting = _outdated_offline_devices(rollout)
         done = RolloutDone(waiting=waiting, remark=rollout.reason)
         return done if rollout.phase == "done" else RolloutReadyToPromote(waiting=waiting)
@@ -250,6 +251,7 @@ def _failure_message(rollout: RolloutView) -> str:
     returned = (e for e in rollout.units if e.online and 0 < e.version == rollout.fallback)
     if down := [each.slot for each in returned if not each.healthy]:
         back += f"; still not healthy: {join_truncated(down)}"
+    back += "".join(f"; {line}" for line in describe_switches(rollout.switches))
     advice = "" if rollout.phase == "aborted" else "; fix the cause and deploy again"
     if remedy := stuck_rollback_advice(rollout):
         advice = f"; {remedy}"

@@ -20,6 +20,7 @@ from edge.status.rollout_status import (
     MAX_SITES_IN_DETAIL,
     ROLLBACK_PHASES,
     describe_delays,
+    describe_switches,
     is_paused_by_operator,
     replicas_awaiting_readings,
 )
@@ -286,6 +287,7 @@ def live_view_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
 def _details(rollout: RolloutView, *, is_log: bool = False) -> tuple[str, ...]:
     hints = (*blocked_devices_hint(rollout), *offline_devices_hint(rollout))
     hints += (*missing_readings_hint(rollout), *ignored_rule_warnings(rollout))
+    hints += tuple(describe_switches(rollout.switches))
     replicas = format_replicas(rollout, is_log=is_log)
     return (*hints, *format_waves(rollout), *replicas, *format_delays(rollout))
 
@@ -373,6 +375,8 @@ def _phase(rollout: RolloutView) -> str:  # noqa: PLR0911 - one for each special
         return "failed"
     if remaining := rollout.nodes_not_rolled_back:
         return f"{rollout.phase}, but is still on {join_truncated(remaining)}"
+    if rollout.phase in {"done", "idle", "promotable"} and rollout.switches:
+        return f"is not running yet at site {join_truncated(e.site for e in rollout.switches)}"
     if rollout.phase in {"done", "idle"} and (updating := updating_replicas(rollout)):
         return f"is not running yet on {join_truncated(sorted({each.node for each in updating}))}"
     if rollout.phase == "done" and not all(each.node for each in rollout.units):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
-from edge.model import Workload, conditions
+from edge.model import Workload, conditions, switches
 from edge.names import Slot, matches_site, workload_of
 from edge.placement import slot_kinds
 from edge.restarts import secret_rotation
@@ -30,6 +30,7 @@ ROLLBACK_POLL_INTERVAL = 1.0  # seconds, while the hub decides on a failure or r
 OUTAGE_WAIT = 90.0  # seconds for a site to get a leader after a rollout; a boot takes 62
 HALTED_PHASES = rollout_status.ROLLBACK_PHASES | {"paused"}
 UNSTARTED_STATES = frozenset({"", "waiting", "pulling", "stopping"})
+SITE_DELAYS = conditions.DELAY_HOLDS | {switches.TURN}  # a closed window is a wait for the turn
 OFFLINE_HINT = (
     "note: if a site has no uplink, `edgectl bundle export` writes its updates to a drive"
 )
@@ -86,6 +87,7 @@ class Update(RevisionStep, kw_only=True):
         view = self._derive_view(rows, elapsed)
         if view is None or view.version < self.deployment.version:
             return Progress("running")
+        view = self._without_other_switches(view)
         self.view = view
         self._record_starts(view, rows.status)
         match outcome.classify_rollout(view, self.deployment.version):
@@ -109,6 +111,13 @@ class Update(RevisionStep, kw_only=True):
                 return end if end.state == "running" else replace(end, notices=notices)
         return self._check_unfinished(view, rows.status, elapsed)
 
+    def _without_other_switches(self, view: RolloutView) -> RolloutView:
+        """Drop the layout switches of the sites that the revision does not concern."""
+        sites = {e.site for e in view.units if e.slot == self.moved_slot} | {self.changed_site}
+        if not (view.switches and any(sites)):
+            return view
+        return replace(view, switches=tuple(each for each in view.switches if each.site in sites))
+
     def _leave_to_sites(self, view: RolloutView, status: Status) -> Progress:
         """Return the final result of a deploy whose remaining sites have delayed their update.
 
@@ -126,6 +135,7 @@ class Update(RevisionStep, kw_only=True):
 
     def _check_unfinished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
         is_left = view.awaits_only_sites and not rollout_status.replicas_awaiting_readings(view)
+        is_left &= all(each.code in SITE_DELAYS for each in view.switches)
         if self.tracker and is_left and view.version == self.deployment.version:
             return self._await_leaders(status, elapsed) or self._leave_to_sites(view, status)
         if problem := self._sick_wait.find_problem(self.deployment, view, status, elapsed):
@@ -298,6 +308,8 @@ class Update(RevisionStep, kw_only=True):
         name = self.deployment.name
         if self.view and self.view.phase == "going-back":
             return f"it is being rolled back: `edgectl rollout watch {name}` resumes watching"
+        if waits := rollout_status.describe_switches(self.view.switches if self.view else ()):
+            return "; ".join((*waits, f"`edgectl rollout watch {name}` resumes watching"))
         commands = f"`edgectl ps {name}` shows its replicas"
         if self.is_staged:
             pause = f"`edgectl rollout pause {name}` pauses the rollout"
@@ -308,10 +320,18 @@ class Update(RevisionStep, kw_only=True):
     @property
     def default_timeout(self) -> float:
         """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
-        is_done = self.view and self.view.phase in outcome.FINISHED_PHASES
+        view = self.view
+        is_done = view and (view.phase in outcome.FINISHED_PHASES or _awaits_only_operator(view))
         stages = 2 if self.deployment.has_default_rollout else 1  # the first device, then the rest
         timeout = stages * self._start_timeout(self._started)
         return math.inf if self.is_staged and not is_done else timeout
+
+
+def _awaits_only_operator(view: RolloutView) -> bool:
+    """Return whether all that is left of the open waves are switches that need an operator."""
+    sites = {each.site for each in view.switches if each.code in rollout_status.SWITCH_REMEDIES}
+    pending = (e for e in view.units if e.wave <= view.wave and e.online and not e.proved)
+    return bool(sites) and all(each.site in sites or each.waits_for for each in pending)
 
 
 def _has_no_deadline(row: ReplicaRow) -> bool:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 
 from edge.api.deployments import Status
 from edge.errors import RequestError
+from edge.status.rollout_status import describe_switches
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.hub.api import HubClient
 from edge.tools.ctl.hub.rollout_views import RolloutView
@@ -153,6 +154,8 @@ class _RevisionWatch:
 
     def last_seen(self, progress: Progress) -> Sequence[str]:
         view = self._update.view if self._update and self.is_updating else None
+        if view and describe_switches(view.switches):
+            return ()  # the advice has them
         if view is None or view.phase in outcome.FINISHED_PHASES:
             return progress.lines
         return rollout_text.timeout_lines(view, self._logged)

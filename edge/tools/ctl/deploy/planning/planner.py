@@ -41,6 +41,8 @@ class PlannedRevision(msgspec.Struct, frozen=True, kw_only=True):
     """`before`, or the revision that it was rolled back to."""
     older: Sequence[Deployment]
     """The revisions older than `before` that the deploy replaces too."""
+    in_use: Sequence[Deployment]
+    """`before`, and the older revisions that replicas have."""
     has_failed: bool
     secret_changes: SecretChanges
     placement: Placement
@@ -83,10 +85,11 @@ def _schedule(
     before = fleet.snapshot.newest_revision(deployment.name)
     others = list(_other_running_revisions(fleet, deployment.name, rows))
     older = old_revisions.fetch_running_fallback(fleet, before, rows.replicas)
+    replaced = (*older, *old_revisions.fetch_lagging(fleet, before, rows.replicas))
     views = distribution.devices_after_changes(fleet.snapshot.scheduler_views(rows), sealed)
     running = _running_revision(before, older, rows)
     # An unfinished rollout still runs the workloads that it removes, and an undo keeps them there.
-    deployed = [*others, *older, running] if running else others
+    deployed = [*others, *reversed(replaced), running] if running else others
     placed = _predict_placement(deployment, deployed, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
     draft = job_runs.keep_finished_jobs(fleet, request, deployment, running, older)
@@ -109,12 +112,12 @@ def _schedule(
     conflicts = _site_conflicts(fleet.snapshot.deployments().values(), inputs)
     if is_new:
         permissions.check_site_ports(deployment, scope_change.scope_limits(fleet), conflicts)
-    replaced = (*older, *old_revisions.fetch_lagging(fleet, before, rows.replicas))
     return PlannedRevision(
         deployment=deployment,
         before=before,
         running=running,
         older=replaced if is_new or request.is_now else (),
+        in_use=(before, *replaced) if before else (),
         has_failed=has_failed,
         secret_changes=sealed,
         placement=placed,

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from edge.status.revision_diff import SectionDiff
-from edge.tools.ctl.deploy.previews import by_site, network_policy, plan_text
+from edge.tools.ctl.deploy.previews import by_site, network_policy, plan_text, switch_plan
 from edge.tools.ctl.deploy.previews.plan import DeployPlan
 from edge.tools.ctl.failover import prediction
 from edge.util.text_utils import join_truncated, names_by_reason, pluralise
@@ -50,6 +50,7 @@ def format_notes(plan: DeployPlan) -> list[str]:
     changes = summarise_changes(plan.parts)
     return [
         *([f"{plan.name}: {changes}"] if changes and plan.is_new_version else ()),
+        *switch_plan.describe_switches(plan.switches),
         *(f"warning: {each}" for each in plan.unplaced),
         *(plan_text.format_failover(plan) if plan.is_new_version else ()),
         *network_policy.format_connections(plan.calls, plan.name),

@@ -24,6 +24,7 @@ from edge.tools.ctl.deploy.previews import (
     network_policy,
     replication_plan,
     service_renames,
+    switch_plan,
     wifi_links,
 )
 from edge.tools.ctl.deploy.previews.impact import ImpactInput
@@ -54,6 +55,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = make_deploy_plan(before, deployment, planned.placement, planned.current_nodes, older)
     plan = mark_kept_containers(plan, before, deployment, older, impact_input.nodes)
     rows = request.expected_status(fleet.snapshot)
+    plan = switch_plan.add_switches(plan, impact_input, planned.in_use, rows.replicas)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input)
@@ -64,7 +66,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         warnings=(
             *plan.warnings,
             *wave_resolution.failing_target_warnings(deployment, staged_rows),
-            *_old_program_warnings(planned),
+            *_old_program_warnings(planned, plan),
             *leader_rules.architecture_warnings(deployment, planned.scheduling.nodes),
         ),
         voters=planned.failover.voters,
@@ -176,7 +178,7 @@ def _add_client_advice(
     return lan_clients.add_client_advice(plan, movable, addresses, is_compose=request.is_compose)
 
 
-def _old_program_warnings(planned: PlannedRevision) -> tuple[str, ...]:
+def _old_program_warnings(planned: PlannedRevision, plan: DeployPlan) -> tuple[str, ...]:
     """Return the warnings about replicas that go on running their old image and settings.
 
     These are the callers of a renamed service until their own update, and the replicas at held
@@ -184,7 +186,7 @@ def _old_program_warnings(planned: PlannedRevision) -> tuple[str, ...]:
     """
     deployment = planned.deployment
     return (
-        *service_renames.lost_name_warnings(planned.running, deployment),
+        *service_renames.lost_name_warnings(planned.running, deployment, plan.changes),
         *held_sites.shared_change_warnings(planned.running or deployment, deployment),
     )
 

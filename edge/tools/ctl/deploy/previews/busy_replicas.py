@@ -1,8 +1,8 @@
 """Finds the replicas that a new revision would stop without checking their ``busy`` probe.
 
 That probe lets an application delay its update. A device checks it only before it updates a replica
-in place. If the hub moves or removes the replica, its lease and data leave at once, so the device
-cannot keep it running.
+in place, or before a layout switch. If the hub moves or removes the replica otherwise, its lease
+and data leave at once, so the device cannot keep it running.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -19,7 +19,7 @@ def find_leaving(
 
     The probes are looked up in ``running``, the revision that is in effect before this deploy.
     """
-    leaving = (each for each in changes if each.kind in {"moved", "removed"})
+    leaving = (e for e in changes if e.kind in {"moved", "removed"} and not e.is_switched)
     return [each for each in leaving if running and busy.is_protected(running, each.workload)]
 
 

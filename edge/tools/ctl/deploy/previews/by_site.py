@@ -91,6 +91,7 @@ def only_site(plan: DeployPlan, inputs: ImpactInput, site: str) -> DeployPlan:
         unplaced=own(plan.unplaced),
         voters=own(plan.voters),
         pulls=(),
+        switches=tuple(each for each in plan.switches if each.site == site),
         site_downloads=tuple(each for each in plan.site_downloads if each.site == site),
         prospects=tuple(each for each in plan.prospects if each.site in {"", site}),
     )

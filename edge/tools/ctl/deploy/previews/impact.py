@@ -129,7 +129,7 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
 def add_rollout_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
     """Return the deploy preview with rollout waves, update orders, downtime and warnings."""
     changes = tuple(_with_waves_and_orders(inputs, plan.changes))
-    staged = replace(plan, changes=changes)
+    staged = replace(plan, changes=_with_switch_waves(plan, inputs, changes))
     return replace(
         staged,
         course=tuple(_describe_rollout(staged, inputs)),
@@ -214,11 +214,24 @@ def _with_waves_and_orders(
         if rollout is not None:
             site = view.site if view else ""
             wave = waves.wave_of(inputs.after.name, rollout, change.node, site) + 1
-        if change.kind == "changed":
+        if change.kind == "changed" and change.is_switched:
+            order = "stop-first"
+        elif change.kind == "changed":
             if change.workload not in orders:
                 orders[change.workload] = _workload_order(inputs, change.workload).order
             order = orders[change.workload]
         yield replace(change, wave=wave, order=order)
+
+
+def _with_switch_waves(
+    plan: DeployPlan, inputs: ImpactInput, changes: tuple[ReplicaChange, ...]
+) -> tuple[ReplicaChange, ...]:
+    """Move the replicas of each layout switch to the first wave that reaches one of them."""
+    is_joint = any(each.is_joint for each in plan.switches)
+    switched = (e for e in changes if e.is_switched and e.wave)
+    sites = {e: "" if is_joint else inputs.nodes[NodeName(e.node)].site for e in switched}
+    first = {sites[each]: each.wave for each in sorted(sites, key=lambda e: -e.wave)}
+    return tuple(replace(e, wave=first[sites[e]]) if e in sites else e for e in changes)
 
 
 def _health_check_changed(inputs: ImpactInput, change: ReplicaChange) -> bool:
@@ -229,7 +242,8 @@ def _health_check_changed(inputs: ImpactInput, change: ReplicaChange) -> bool:
 
 def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a summary of the rollout settings, then each wave with its devices."""
-    if inputs.after.has_default_rollout and any(e.kind == "changed" for e in plan.changes):
+    is_gradual = any(e.kind == "changed" and not e.is_switched for e in plan.changes)
+    if inputs.after.has_default_rollout and is_gradual:
         yield "one device first; a failed replica rolls back, unless it has started on data"
     rollout = inputs.rollout_settings
     touched = [each for each in plan.changes if each.wave]
@@ -237,7 +251,10 @@ def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
         return
     rollback = f"rolls back to revision {inputs.after.fallback}"
     on_failure = "pauses" if rollout.on_failure == "pause" else rollback
-    yield f"{rollout.strategy}, {_describe_limits(rollout)}; {on_failure} if a replica fails"
+    how = f"{rollout.strategy}, {_describe_limits(rollout)}"
+    if any(each.is_switched for each in touched):
+        how = f"{how}, except in a layout switch" if is_gradual else "each site all at once"
+    yield f"{how}; {_describe_conditions(rollout)}; {on_failure} if a replica fails"
     for number, wave in enumerate(rollout.waves, start=1):
         names = sorted({each.node for each in touched if each.wave == number})
         devices = join_truncated(names) if names else "no replica changes"
@@ -252,19 +269,28 @@ def _describe_limits(rollout: Rollout) -> str:
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         kept = units.format_exact_duration(rollout.keep_for)
         count = f"old replicas run until {kept} after promotion"
+    return count
+
+
+def _describe_conditions(rollout: Rollout) -> str:
     proof = f"replicas must stay healthy for {units.format_exact_duration(rollout.healthy_for)}"
     if rollout.fail_on:
         proof += f" from their first reading, without firing {', '.join(rollout.fail_on)}"
     if not (window := rollout.window):
-        return f"{count}; {proof}"
+        return proof
     if window.templates:
-        return f"{count}; {proof}; starts only in each site's update window"
+        return f"{proof}; starts only in each site's update window"
     when = f"{window.opens}, {window.zone}, for {units.format_exact_duration(window.lasts)}"
-    return f"{count}; {proof}; starts only in its update window ({when})"
+    return f"{proof}; starts only in its update window ({when})"
 
 
 def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
-    changed = {each.workload for each in plan.changes if each.order}
+    for name in sorted({e.workload for e in plan.changes if e.is_switched and e.node}):
+        workload = inputs.new_workloads[name]
+        if workload.run is None:
+            yield f"{name}: no replica at a switching site for about {_format_downtime(workload)}"
+    gradual = [each for each in plan.changes if each.order and not each.is_switched]
+    changed = {each.workload for each in gradual}
     placed = Counter(each.workload for each in plan.changes if each.node)
     for name in sorted(changed):
         workload = inputs.new_workloads[name]
@@ -279,7 +305,7 @@ def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
         if workload.leader:
             yield f"{name}: the standbys restart in turn, then the leader; writes pause briefly"
             continue
-        own = [each for each in plan.changes if each.order and each.workload == name]
+        own = [each for each in gradual if each.workload == name]
         update = _workload_order(inputs, name)
         prefix = f"{name}: {update.order}, because {update.why}"
         if update.order == "start-first":

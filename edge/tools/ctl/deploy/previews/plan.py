@@ -46,6 +46,22 @@ class ReplicaChange(msgspec.Struct, frozen=True, kw_only=True):
     """The order in which the container is replaced; "" if it is not replaced."""
     pull: int | None = None
     """Compressed bytes to download; None if unknown."""
+    is_switched: bool = False
+    """Whether a layout switch stops or starts it, after asking the ``busy`` probes."""
+
+
+class SiteSwitch(msgspec.Struct, frozen=True, kw_only=True):
+    """The layout switch that a site needs, with the workloads that it stops and starts."""
+
+    site: str
+    stops: tuple[str, ...]
+    starts: tuple[str, ...]
+    is_joint: bool = False
+    """Whether all sites switch together."""
+    offline: tuple[str, ...] = ()
+    """The offline or sick devices that the site will wait for."""
+    outdated: tuple[str, ...] = ()
+    """The devices that must finish an upgrade first."""
 
 
 class Separation(msgspec.Struct, frozen=True, kw_only=True):
@@ -125,6 +141,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The field-by-field diff against the current revision."""
     course: tuple[str, ...] = ()
     """A description of the rollout and its waves."""
+    switches: tuple[SiteSwitch, ...] = ()
     losses: tuple[str, ...] = ()
     """The expected downtime of each workload."""
     pulls: tuple[str, ...] = ()

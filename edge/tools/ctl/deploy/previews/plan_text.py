@@ -5,7 +5,7 @@ from typing import Any
 
 from edge.names import replica_of
 from edge.status.revision_diff import FieldDiff, SectionDiff
-from edge.tools.ctl.deploy.previews import by_site, network_policy
+from edge.tools.ctl.deploy.previews import by_site, network_policy, switch_plan
 from edge.tools.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteDownload
 from edge.tools.ctl.failover import prediction
 from edge.tools.ctl.output.tables import pick_fields
@@ -17,6 +17,7 @@ DIFF_SECTION_SYMBOLS = {"added": "+", "removed": "-", "changed": "~"}
 REPLICA_CHANGE_JSON_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
 NETWORK_POLICY_JSON_FIELDS = ("caller", "service", "ports", "kind")
 SITE_DOWNLOAD_JSON_FIELDS = ("site", "devices", "bytes", "is_upper_bound")
+SWITCH_JSON_FIELDS = ("site", "stops", "starts", "is_joint", "offline", "outdated")
 PLAN_JSON_FIELDS = (
     *("name", "version", "is_new_version", "unplaced", "hopeless", "weakenings", "notes"),
     *("warnings", "secrets", "prospects", "voters", "course", "losses", "pulls", "shortages"),
@@ -32,6 +33,7 @@ def format_plan(plan: DeployPlan, *, is_compact: bool = False) -> str:
     lines += [f"  value: {each}" for each in plan.values]
     lines += [f"  ! {each}" for each in (*plan.unplaced, *plan.brief_secrets)]
     lines += [f"  rollout: {each}" for each in plan.course]
+    lines += [f"  {each}" for each in switch_plan.describe_switches(plan.switches)]
     lines += [f"  downtime: {each}" for each in plan.losses]
     lines += [f"  download: {each}" for each in plan.pulls]
     lines += [f"  download: {_site_download(each)}" for each in plan.site_downloads]
@@ -54,6 +56,7 @@ def plan_to_json(plan: DeployPlan) -> dict[str, Any]:
     return {
         **result,
         "site_downloads": sites,
+        "switches": [pick_fields(each, SWITCH_JSON_FIELDS) for each in plan.switches],
         "changes": changes,
         "parts": diff_to_json(plan)["parts"],
     }

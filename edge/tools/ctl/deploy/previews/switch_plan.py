@@ -1,0 +1,109 @@
+"""Predicts the layout switches of a deploy (`edge.placement.layouts`), and describes them."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cache
+
+from msgspec.structs import replace
+
+from edge.api.nodes import ReplicaRow
+from edge.documents import Deployment, schemas
+from edge.names import NodeName
+from edge.placement import NodeView, layouts
+from edge.placement.layouts import LayoutChange
+from edge.tools.ctl.deploy.previews.impact import ImpactInput
+from edge.tools.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteSwitch
+from edge.util.text_utils import join_truncated, names_by_reason
+
+
+def add_switches(
+    plan: DeployPlan,
+    inputs: ImpactInput,
+    in_use: Iterable[Deployment],
+    replicas: Iterable[ReplicaRow],
+) -> DeployPlan:
+    """Return a plan with its switches, in which every replica that they restart is changed."""
+    after = inputs.after
+    revisions = {each.version: each for each in in_use if each.version != after.version}
+    assigned: dict[str, set[int]] = {}
+    for row in replicas:
+        if row.deployment == after.name and row.site and row.wanted in revisions:
+            assigned.setdefault(row.site, set()).add(row.wanted)
+    devices: dict[str, list[NodeView]] = {}
+    for node in (each for each in inputs.nodes.values() if each.ready and each.schema):
+        devices.setdefault(node.site, []).append(node)
+
+    @cache
+    def find_change(versions: frozenset[int], *, is_single: bool) -> LayoutChange | None:
+        sources = [revisions[each] for each in versions]
+        if any(layouts.needs_switch(e, after, is_single_device=is_single) for e in sources):
+            return layouts.compare(sources, after)
+        return None
+
+    changes = {
+        site: change
+        for site, versions in sorted(assigned.items())
+        if (change := find_change(frozenset(versions), is_single=len(devices.get(site, ())) <= 1))
+    }
+    if not changes:
+        return plan
+    sources = {version for site in changes for version in assigned[site]}
+    is_joint = any(layouts.spans_sites(revisions[each], after) for each in sources)
+    switches = tuple(
+        _site_switch(site, change, devices.get(site, ()), inputs, is_joint=is_joint)
+        for site, change in changes.items()
+    )
+    marked = tuple(_mark(each, changes, inputs.nodes) for each in plan.changes)
+    return replace(plan, switches=switches, changes=marked)
+
+
+def _site_switch(
+    site: str,
+    change: LayoutChange,
+    devices: Sequence[NodeView],
+    inputs: ImpactInput,
+    *,
+    is_joint: bool,
+) -> SiteSwitch:
+    offline = (each.name for each in devices if each.name in inputs.unavailable)
+    return SiteSwitch(
+        site=site,
+        stops=tuple(sorted({row.name for row in change.stopping})),
+        starts=tuple(sorted({row.name for row in change.starting})),
+        is_joint=is_joint,
+        offline=() if change.is_one_sided else tuple(sorted(offline)),
+        outdated=tuple(sorted(e.name for e in devices if e.schema < layouts.SWITCH_SCHEMA)),
+    )
+
+
+def _mark(
+    replica: ReplicaChange, changes: Mapping[str, LayoutChange], nodes: Mapping[NodeName, NodeView]
+) -> ReplicaChange:
+    node = nodes.get(NodeName(replica.before or replica.node))
+    change = changes.get(node.site) if node else None
+    if change is None or change.is_one_sided or replica.workload not in change.workloads:
+        return replica
+    kind = "changed" if replica.kind == "unchanged" else replica.kind
+    return replace(replica, kind=kind, is_switched=True)
+
+
+def describe_switches(switches: Sequence[SiteSwitch]) -> Iterator[str]:
+    """Yield what stops at which sites, and then which of them will wait."""
+    for effect, sites in names_by_reason((e.site, _describe_effect(e)) for e in switches).items():
+        yield f"layout switch at {join_truncated(sites)}: {effect}"
+    if offline := _list_waiting((each.site, each.offline) for each in switches):
+        yield f"warning: {offline} is back or revoked, unless you pass --now"
+    if outdated := _list_waiting((each.site, each.outdated) for each in switches):
+        yield f"warning: {outdated} has finished its upgrade from {schemas.OLDEST_RELEASE}"
+
+
+def _describe_effect(switch: SiteSwitch) -> str:
+    steps = [f"stops all replicas of {', '.join(switch.stops)} at once" if switch.stops else ""]
+    steps.append(f"starts {', '.join(switch.starts)}" if switch.starts else "")
+    effect = ", then ".join(filter(None, steps)) or "restarts nothing"
+    return f"{effect}; all sites switch together" if switch.is_joint else effect
+
+
+def _list_waiting(devices_by_site: Iterable[tuple[str, Sequence[str]]]) -> str:
+    waiting = {site: devices for site, devices in devices_by_site if devices}
+    names = join_truncated(name for devices in waiting.values() for name in devices)
+    return names and f"site {join_truncated(waiting)} will not switch until {names}"
