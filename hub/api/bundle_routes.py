@@ -54,13 +54,15 @@ class BundleRoutes(Struct):
             raise RequestError(HTTPStatus.CONFLICT, "no-devices", f"{problem}: {reason}")
         operator = state.ledger.operators[request.state.operator]
 
-        def check(decided: SchedulingDecision) -> str:
+        def check(decided: SchedulingDecision) -> RequestError | None:
             if reason := bundle_rows.permission_problem(operator, included, now, decided):
-                raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", f"{problem}: {reason}")
-            return bundle_rows.switch_problem(site, included, decided)
+                return RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", f"{problem}: {reason}")
+            if reason := bundle_rows.switch_problem(site, included, decided):
+                return RequestError(HTTPStatus.CONFLICT, "conflict", f"{problem}: {reason}")
+            return None
 
-        if reason := await writer.sign_ahead(frozenset(each.device for each in included), check):
-            raise RequestError(HTTPStatus.CONFLICT, "conflict", f"{problem}: {reason}")
+        if refusal := await writer.sign_ahead(frozenset(each.device for each in included), check):
+            raise refusal
         text = "signed the site's assignments for an offline bundle"
         writer.emit_event("assigned", site, text, site=site, operator=operator.name)
         return requests.as_json(bundle_rows.site_export(writer.state, included, excluded))

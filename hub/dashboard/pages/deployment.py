@@ -12,7 +12,12 @@ from edge.model import conditions
 from edge.names import replica_of, site_and_number
 from edge.placement.volumes import all_named_volumes
 from edge.status.leadership import Leadership, group_by_site, read_leadership
-from edge.status.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES, describe_delays
+from edge.status.rollout_status import (
+    MAX_SITES_IN_DETAIL,
+    ROLLBACK_PHASES,
+    describe_delays,
+    describe_switches,
+)
 from edge.util.text_utils import join_truncated, pluralise
 from hub.api import rollout_rows
 from hub.dashboard.model import jobs
@@ -112,6 +117,7 @@ def build_page(
     newest = fleet.ledger.deployments[name]
     history = fleet.cache.history
     limits = newest.rollout or rollout_rows.ALL_AT_ONCE_ROLLOUT
+    phase = "switching" if row.phase == "done" and row.switches else row.phase
     is_staged = bool(newest.fallback and (newest.rollout or row.phase != "done"))
     revisions = rollout_rows.list_deployment_revisions(history, name)
     older = (each.version for each in revisions if each.version < newest.version)
@@ -133,7 +139,7 @@ def build_page(
         row=row,
         title=_title(row, replicas, clock, is_staged=is_staged),
         text=_text(row, replicas, is_staged=is_staged) + _data_note(row, newest),
-        tab=f"wave {row.wave} of {row.waves}" if row.phase == "rolling" else row.phase,
+        tab=f"wave {row.wave} of {row.waves}" if row.phase == "rolling" else phase,
         waves=waves.rollout_waves(row, limits) if is_staged else (),
         limits=tuple(_limits(row, clock)) if is_staged else (),
         workflows=jobs.group_into_workflows(own_jobs),
@@ -158,6 +164,8 @@ def _title(
     row: RolloutRow, replicas: Sequence[ReplicaSummary], clock: TimeFormatter, *, is_staged: bool
 ) -> str:
     phase = row.phase
+    if phase in {"idle", "done"} and (sites := join_truncated(e.site for e in row.switches)):
+        return f"Revision {row.version} of {row.name} is not running yet at site {sites}."
     if not is_staged:
         behind = any(each.row.revision != row.version for each in replicas)
         phase = "idle" if behind else "done"
@@ -178,6 +186,8 @@ def _title(
 
 
 def _text(row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: bool) -> str:
+    if waits := describe_switches(row.switches):
+        return f"Layout switch: {'; '.join(waits)}."
     if not is_staged:
         unverified = sum(each.is_unverified for each in replicas)
         healthy = sum(each.badge == "ok" for each in replicas) - unverified

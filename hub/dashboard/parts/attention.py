@@ -47,6 +47,7 @@ BADGE_BY_KIND: dict[Kind, Badge] = {
     Kind.ADDRESS_CONFLICT: "down",
     Kind.AWAITING_PROMOTION: "new",
     Kind.ROLLOUT_STOPPED: "inactive",
+    Kind.SWITCH_BLOCKED: "down",
     Kind.DEPLOYMENT_STOPPING: "busy",
     Kind.REPLICA_PENDING: "busy",
 }

@@ -23,6 +23,8 @@ from hub.api import health_rows
 from hub.dashboard.model import snapshot
 from hub.dashboard.pages import router
 from hub.dashboard.parts import attention, headline
+from hub.placement.switch_gate import SiteWait
+from hub.placement.switches import Switches
 from tests.support import builders, rollout_hub
 from tests.support.backup_hub import BackupHub, record
 from tests.support.builders import DAY, NOW, signed
@@ -86,6 +88,12 @@ def paused():
     site.take(builders.control(target=2))
     site.decide()
     return site.state
+
+
+def switching(code):
+    state = hub_with_workload({})
+    state.switches = Switches(waits={("web", "home"): SiteWait(code, "waits")})
+    return state
 
 
 def upgrade(state, **order):
@@ -178,6 +186,10 @@ STATES = {
     "disk full, with its cause": (lambda: disk(3, FULL), "error", "disk-filling"),
     "rollout failed": (rolled_back, "warning", "rollout-failed rollout-stuck"),
     "rollout paused": (paused, "warning", ""),
+    "switch waits for a device": (lambda: switching("offline"), "warning", "rollout-stuck"),
+    "switch waits for a busy replica": (lambda: switching("busy"), "notice", ""),
+    "switch waits for its turn": (lambda: switching("turn"), "", ""),
+    "switch blocked": (lambda: switching("blocked"), "error", ""),
     "upgrade failed": (lambda: upgrade("failed"), "error", "upgrade-failed"),
     "upgrade blocked": (lambda: upgrade("blocked"), "notice", "upgrade-stuck"),
     "upgrade aborted": (lambda: upgrade("failed", action="abort"), "notice", ""),

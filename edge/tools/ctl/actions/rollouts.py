@@ -244,7 +244,8 @@ def submit_undo(
     if stopped and not outcome.has_staged_rollout(deployed):
         scale_down = ScaleDown(deployment=deployed, reduced=stopped)
         watch.wait_for_revision(fleet, [scale_down], timeout)
-    watch.wait_for_revision(fleet, deploy_steps(deployed), timeout)  # a full timeout again
+    steps = deploy_steps(deployed, switched=draft.plan.switched_workloads)
+    watch.wait_for_revision(fleet, steps, timeout)  # a full timeout again
 
 
 def fetch_rollout(fleet: Fleet, name: str) -> RolloutView:

@@ -194,6 +194,7 @@ def wait_for_deploy(  # noqa: PLR0913 - three are options of the steps
         before=draft.before,
         explained=explained,
         changed_site=changed_site,
+        switched=draft.plan.switched_workloads,
     )
     status = watch.wait_for_revision(fleet, steps, timeout, is_verbose=fleet.is_verbose)
     # A replica that keeps the old value of a changed secret is healthy too.

@@ -373,7 +373,10 @@ def _rollout(
     if problems:
         state = {"done": "incomplete", "going-back": "rolling back"}.get(row.phase, row.phase)
         return Item(name=row.name, state=state, ok=False, detail=problems[0].summary)
-    detail = f"revision {row.version}"
+    waits = rollout_status.describe_switches(row.switches)
+    detail = "; ".join((f"revision {row.version}", *waits))
+    if row.phase in {"idle", "done"} and row.switches:
+        return Item(name=row.name, state="rolling", ok=True, detail=detail)
     if row.phase in {"idle", "done"}:  # also the phase while all replicas update at once
         if signed and (jobs := rollout_status.failed_run_once_jobs(signed, replicas)):
             detail += f"; {jobs[0].replica}: {jobs[0].reason}"

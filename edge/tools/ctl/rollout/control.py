@@ -201,16 +201,17 @@ def _problem(rollout: RolloutView, action: RolloutAction, newest: int) -> tuple[
     if rollout.version > newest:
         problem = f"the hub reports revision {rollout.version} but does not provide its signed copy"
         return problem, "run `edgectl doctor`"
-    if rollout.switches and rollout.phase in {"idle", "done"} and not _is_rescue(rollout, action):
-        sites = join_truncated(each.site for each in rollout.switches)
-        return f"only the layout switch of site {sites} is left", FINISHED_PHASES["done"][1]
     if rollout.phase == "idle":
         return "no rollout is in progress", "rollouts need [rollout] and an earlier revision"
     if not rollout.fallback:
         problem = "the revision has no rollback target, so it was deployed everywhere at once"
         return problem, "deploy another revision instead"
     if rollout.phase in FINISHED_PHASES and not _is_rescue(rollout, action):
-        return FINISHED_PHASES[rollout.phase]
+        problem, advice = FINISHED_PHASES[rollout.phase]
+        if rollout.phase == "done" and rollout.switches:
+            sites = join_truncated(each.site for each in rollout.switches)
+            problem = f"only the layout switch of site {sites} is left"
+        return problem, advice
     return _wrong_phase(rollout, action)
 
 

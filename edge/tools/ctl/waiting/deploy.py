@@ -75,6 +75,8 @@ class Update(RevisionStep, kw_only=True):
     """The only site that the revision changes, if any. Offline devices elsewhere do not count."""
     moved_slot: str = ""
     """The replica that the revision only moves, if any. Sick devices elsewhere do not count."""
+    switched: Collection[tuple[str, str]] = ()
+    """The workloads that layout switches start, each after its site. All of these must work."""
     was_healthy: bool = False
     """Whether all services were seen to work before the revision reached any of them."""
     _sick_wait: SickDeviceWait = field(default_factory=SickDeviceWait)
@@ -152,7 +154,8 @@ class Update(RevisionStep, kw_only=True):
             "running",
             lines=rollout_text.progress_log_lines(view),
             recheck_in=interval,
-            is_active=any(map(_has_no_deadline, status.replicas)),
+            is_active=any(map(_has_no_deadline, status.replicas))
+            or any(each.code == conditions.BUSY_HOLD for each in view.switches),
         )
 
     def _record_starts(self, view: RolloutView, status: Status) -> None:
@@ -250,7 +253,7 @@ class Update(RevisionStep, kw_only=True):
             line = "the hub is back; waiting for devices to reconnect"
             return Progress("running", lines=[line], recheck_in=left)
         if self.is_staged:  # the bake time has checked the standbys
-            if outage := self._await_leaders(status, elapsed):
+            if outage := self._await_switched(view) or self._await_leaders(status, elapsed):
                 return outage
         elif waits := list(_election_waits(self.deployment, status, self.changed_site)):
             return Progress("running", lines=waits)
@@ -264,6 +267,19 @@ class Update(RevisionStep, kw_only=True):
         if problem:
             return Progress("failed", problem)
         return Progress("done", outcome.format_rollout_success(view, f"{elapsed:.1f} s"))
+
+    def _await_switched(self, view: RolloutView) -> Progress | None:
+        """Wait for the new replicas of the switches, which a finished rollout may have left out."""
+        new = (e for e in view.units if e.node and (e.site, workload_of(e.slot)) in self.switched)
+        down = [e for e in new if e.bad or not (e.healthy or e.proved or e.unverified)]
+        if not down:
+            return None
+        lines = [f"{e.slot} on {e.node} is {e.state or 'pending'}" for e in down]
+        if any(each.bad for each in down):
+            remedy = f"deploy a fix, or run `edgectl rollout undo {view.name}`"
+            problem = f"it failed after a layout switch: {join_truncated(lines, separator='; ')}"
+            return Progress("failed", f"cannot finish {self.subject}: {problem}; {remedy}")
+        return Progress("running", lines=lines)
 
     def _await_leaders(self, status: Status, elapsed: float) -> Progress | None:
         """Wait, and then fail, while a site has no leader that can serve; else return None."""
@@ -563,6 +579,7 @@ def deploy_steps(  # noqa: PLR0913 - three are flags
     explained: Collection[str] = (),
     changed_site: str = "",
     moved_slot: str = "",
+    switched: Collection[tuple[str, str]] = (),
 ) -> list[RevisionStep]:
     """Return the steps of a deploy, with the rotation of secrets that it supplies or hands over."""
     tracker = StabilityTracker(workloads=deployment.workloads, is_compose=is_compose, is_new=is_new)
@@ -573,6 +590,7 @@ def deploy_steps(  # noqa: PLR0913 - three are flags
             allow_unplaced=allow_unplaced,
             changed_site=changed_site,
             moved_slot=moved_slot,
+            switched=switched,
         ),
         Scheduling(deployment=deployment, allow_unplaced=allow_unplaced, explained=explained),
     ]

@@ -156,6 +156,11 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The notes, security warnings and predictions that hold for the running revision too."""
 
     @property
+    def switched_workloads(self) -> set[tuple[str, str]]:
+        """Return the site and the name of each workload that a layout switch starts."""
+        return {(each.site, name) for each in self.switches for name in each.starts}
+
+    @property
     def brief_secrets(self) -> tuple[str, ...]:
         """Return `secrets`, with most of a large number of approvals only counted."""
         return approval.summarise_approvals(self.secrets, self.approvals)

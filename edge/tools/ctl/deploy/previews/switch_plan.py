@@ -91,7 +91,7 @@ def describe_switches(switches: Sequence[SiteSwitch]) -> Iterator[str]:
     for effect, sites in names_by_reason((e.site, _describe_effect(e)) for e in switches).items():
         yield f"layout switch at {join_truncated(sites)}: {effect}"
     if offline := _list_waiting((each.site, each.offline) for each in switches):
-        yield f"warning: {offline} is back or revoked, unless you pass --now"
+        yield f"warning: without --now, {offline} is back or revoked"
     if outdated := _list_waiting((each.site, each.outdated) for each in switches):
         yield f"warning: {outdated} has finished its upgrade from {schemas.OLDEST_RELEASE}"
 

@@ -1,0 +1,236 @@
+"""What `edgectl` shows and does before, during and after a site's layout switch."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from edge.documents import schemas
+from edge.health import Kind
+from edge.tools.ctl.output.exits import ExitCode
+from edge.tools.sim.simulation import Simulation
+from tests.sim import commands
+from tests.sim.combined import diagnosis
+from tests.sim.commands import (
+    CRASH,
+    REPLICATED,
+    ROLLOUT,
+    SERVICE,
+    deploy,
+    last_output,
+    run,
+    write,
+)
+
+world = commands.world
+pytestmark = pytest.mark.timeout(600)
+two_sites = pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True, ids=[""])
+with_and_without_rollout = pytest.mark.parametrize(
+    "settings", [{}, {"rollout": ROLLOUT}], ids=["plain", "rollout"]
+)
+DB = REPLICATED | {"failover": "strict", "every": "site"}
+WEB = SERVICE | {"every": "site"}
+SITE_A = {"n1", "n2", "n3"}
+
+
+def running(world: Simulation) -> dict[str, str]:
+    return {each.slot: each.node for each in world.container_runs if each.is_running}
+
+
+def lose_idle_device(world: Simulation) -> str:
+    """Switch off a device of site ``a`` that runs nothing, and return its name."""
+    name = max(SITE_A - {*running(world.run_for(20)).values()})
+    world.nodes[name].cut_power()
+    world.run_for(40)
+    return name
+
+
+def output_json(world: Simulation, line: str) -> dict:
+    run(world, f"{line} -o json")
+    text = last_output(world)
+    return json.JSONDecoder().raw_decode(text[text.index("{\n") :])[0]
+
+
+def plan(world: Simulation, workloads: dict, **settings: object) -> dict:
+    write(workloads, **settings)
+    return output_json(world, "plan shop.toml")
+
+
+def last_error(world: Simulation) -> str:
+    return next(e for e in last_output(world).splitlines() if e.startswith("edgectl: "))
+
+
+def errors() -> set[Kind]:
+    return {each.kind for each in diagnosis.current_problems() if each.severity == "error"}
+
+
+@pytest.mark.parametrize("world", [{"a": 3, "b": 1}], indirect=True, ids=[""])
+def test_plan_names_what_stops_and_the_device_that_a_site_will_wait_for(world) -> None:
+    assert deploy(world, {"web": WEB, "till": WEB}) == ExitCode.OK
+    lost = lose_idle_device(world)
+    rollout = {"order": "start-first"}
+    result = plan(world, {"web": WEB | {"failover": "none"}, "till": WEB}, rollout=rollout)
+    (switch,) = result["switches"]  # the only device of site b makes the edit alone
+    assert (switch["site"], switch["stops"], switch["offline"]) == ("a", ["web"], [lost])
+    assert not switch["is_joint"]
+    changed = {e["slot"]: e["order"] for e in result["changes"] if e["kind"] != "unchanged"}
+    assert changed == {"shop/web~a": "stop-first"}
+    run(world, "plan shop.toml")
+    assert lost in last_output(world)
+    assert not plan(world, {"web": WEB | {"image": "registry.example/app:2"}})["switches"]
+
+
+@two_sites
+def test_plan_puts_all_numbered_replicas_into_one_wave_without_a_limit(world) -> None:
+    web = SERVICE | {"replicas": 6}
+    rollout = {"strategy": "blue-green"}
+    assert deploy(world, {"web": web}) == ExitCode.OK
+    result = plan(world, {"web": web}, together=True, rollout={"waves": ["1", "100%"]})
+    assert [each["is_joint"] for each in result["switches"]] == [True, True]
+    assert {each["wave"] for each in result["changes"]} == {1}
+    assert "unchanged" not in {each["kind"] for each in result["changes"]}
+    assert "unavailable" not in str(result["course"])
+    result = plan(world, {"web": web | {"failover": "none"}}, rollout=rollout)
+    assert {each["order"] for each in result["changes"]} == {"stop-first"}
+    assert "promotion" not in str(result["course"])
+
+
+@two_sites
+@with_and_without_rollout
+def test_deploy_fails_while_a_site_waits_and_now_frees_it(world, settings) -> None:
+    assert deploy(world, {"db": DB}, **settings) == ExitCode.OK
+    lost = lose_idle_device(world)
+    write({"store": DB}, **settings)
+    for line in ("deploy shop.toml --yes", "rollout watch shop --timeout 5s"):
+        assert run(world, line) == ExitCode.TIMED_OUT
+        error = last_error(world)
+        assert all(each in error for each in ("site a", lost, "node revoke", "--now"))
+    assert running(world).keys() == {"shop/db~a", "shop/store~b"}
+
+    status = output_json(world, "status")
+    assert [each["state"] for each in status["deployments"]] == ["healthy"]
+    assert lost in status["rollouts"][0]["detail"]
+    assert not errors()
+    rollout = output_json(world, "rollout status shop")
+    assert rollout["phase"] == "rolling"
+    assert [(e["site"], e["code"]) for e in rollout["switches"]] == [("a", "offline")]
+    assert run(world, "rollout abort shop --yes") == ExitCode.FAILURE
+
+    assert deploy(world, {"store": DB}, "--now", **settings) == ExitCode.OK
+    assert running(world).keys() == {"shop/store~a", "shop/store~b"}
+    assert not output_json(world, "status")["rollouts"]
+
+
+@two_sites
+@with_and_without_rollout
+def test_undo_switches_back_only_the_sites_that_have_switched(world, settings) -> None:
+    assert deploy(world, {"db": DB}, **settings) == ExitCode.OK
+    lose_idle_device(world)
+    assert deploy(world, {"store": DB}, **settings) == ExitCode.TIMED_OUT
+    assert [each["site"] for each in plan(world, {"db": DB}, **settings)["switches"]] == ["b"]
+    assert run(world, "rollout undo shop --yes") == ExitCode.OK
+    assert running(world).keys() == {"shop/db~a", "shop/db~b"}
+    assert sum(each.slot == "shop/db~a" for each in world.container_runs) == 1
+
+
+def test_abort_after_a_switch_ends_with_the_old_layout(world) -> None:
+    rollout = {"healthy_for": "5m", "progress_deadline": "10m"}
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    assert deploy(world.run_for(20), {"store": DB}, rollout=rollout) == ExitCode.TIMED_OUT
+    assert running(world).keys() == {"shop/store~a"}
+    assert run(world, "rollout abort shop --yes") == ExitCode.OK
+    assert run(world, "rollout watch shop") == ExitCode.ROLLOUT_FAILED
+    assert running(world).keys() == {"shop/db~a"}
+
+
+@two_sites
+def test_deploy_fails_if_a_late_site_fails_after_the_rollout_has_finished(world) -> None:
+    values = {"site": {"a": {"fault": "crash"}, "b": {"fault": "none"}}}
+    store = DB | {"env": {"SIM_FAULT": "@{fault}"}}
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    lose_idle_device(world)
+    settings = {"rollout": ROLLOUT, "values": values}
+    assert deploy(world, {"store": store}, **settings) == ExitCode.TIMED_OUT
+    assert deploy(world.run_for(60), {"store": store}, "--now", **settings) == (
+        ExitCode.ROLLOUT_FAILED
+    )
+
+
+@with_and_without_rollout
+def test_failed_switch_fails_the_deploy(world, settings) -> None:
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    assert deploy(world.run_for(20), {"store": DB | CRASH}, **settings) == ExitCode.ROLLOUT_FAILED
+
+
+@with_and_without_rollout
+def test_barrier_that_waits_for_a_device_is_an_outage(world, settings) -> None:
+    assert deploy(world, {"web": WEB}) == ExitCode.OK
+    lost = lose_idle_device(world)
+    strict = {"web": WEB | {"failover": "strict"}}
+    assert deploy(world, strict, "--now", **settings) == ExitCode.TIMED_OUT
+    assert lost in last_error(world)
+    assert not running(world)
+    problems = {each.kind: each for each in diagnosis.current_problems()}
+    assert lost in problems[Kind.SWITCH_BLOCKED].summary
+    assert "node revoke" in problems[Kind.WORKLOAD_DOWN].advice
+    assert output_json(world, "status")["deployments"][0]["state"] == "down"
+    world.nodes[lost].boot()
+    assert run(world, "rollout watch shop --timeout 3m") == ExitCode.OK
+    assert running(world)
+
+
+@with_and_without_rollout
+def test_rename_waits_for_a_busy_replica(world, settings) -> None:
+    db = DB | {"busy": {"tcp": ":81", "at_most": "5m", "updates": True}}
+    assert deploy(world, {"db": db | {"env": {"SIM_BUSY": "1"}}}) == ExitCode.OK
+    code = deploy(world.run_for(20), {"store": db}, **settings)
+    assert code == (ExitCode.OK if settings else ExitCode.TIMED_OUT)  # as for any busy update
+    assert "busy" in last_output(world)
+    assert running(world).keys() == {"shop/db~a"}
+    assert "site a" in output_json(world, "status")["rollouts"][0]["detail"]
+    assert not errors()
+    assert run(world, "rollout watch shop --timeout 10m") == ExitCode.OK
+    assert running(world).keys() == {"shop/store~a"}
+
+
+def test_no_switch_begins_beside_a_device_of_0_6_0_even_with_now(world) -> None:
+    """UNTIL 0.8.0: a device on trial reports the schema of the release that it may return to."""
+    intake = world.nodes["n3"].daemon.agent.intake
+    intake.schema_limit = schemas.OLDEST_SCHEMA
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    assert plan(world.run_for(20), {"store": DB})["switches"][0]["outdated"] == ["n3"]
+    assert deploy(world, {"store": DB}, "--now") == ExitCode.TIMED_OUT
+    assert all(e in last_error(world) for e in ("n3", "edgectl upgrade"))
+    assert [(e.slot, e.is_running) for e in world.container_runs] == [("shop/db~a", True)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("world", [{"a": 4}], indirect=True, ids=[""])
+def test_site_that_has_waited_for_an_hour_is_drained_and_replaces_a_device(world) -> None:
+    agent = SERVICE | {"every": "*"}
+    assert deploy(world, {"db": DB, "agent": agent}) == ExitCode.OK
+    owner = running(world.run_for(20))["shop/db~a"]
+    world.nodes["n4"].cut_power()
+    edited = {"store": DB, "agent": agent | {"image": "registry.example/app:2"}}
+    assert deploy(world.run_for(40), edited) == ExitCode.TIMED_OUT
+    assert run(world.run_for(3600), f"node drain {owner} --wait --yes") == ExitCode.OK
+    assert running(world)["shop/db~a"] != owner
+    assert run(world, f"node uncordon {owner}") == ExitCode.OK
+    world.replace_device(owner)
+    assert f"shop/agent@{owner}" in running(world.run_for(120))
+    assert {each.version for each in world.container_runs} == {1}
+    world.nodes["n4"].boot()
+    assert run(world, "rollout watch shop --timeout 5m") == ExitCode.OK
+    assert {each.version for each in world.container_runs if each.is_running} == {2}
+
+
+def test_bundle_export_refuses_a_switch_and_changes_nothing(world) -> None:
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    for node in world.run_for(20).nodes.values():
+        node.cut_power()
+    assert deploy(world.run_for(90), {"store": DB}, "--allow-unplaced") == ExitCode.TIMED_OUT
+    assignments = dict(world.hub.state.assignments)
+    assert run(world, "bundle export --site a drive") != ExitCode.OK
+    assert "rollout undo" in last_output(world)
+    assert not list(Path("drive").iterdir())
+    assert world.hub.state.assignments == assignments
