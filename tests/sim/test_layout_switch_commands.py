@@ -213,7 +213,7 @@ def test_site_that_has_waited_for_an_hour_is_drained_and_replaces_a_device(world
     world.nodes["n4"].cut_power()
     edited = {"store": DB, "agent": agent | {"image": "registry.example/app:2"}}
     assert deploy(world.run_for(40), edited) == ExitCode.TIMED_OUT
-    assert run(world.run_for(3600), f"node drain {owner} --wait --yes") == ExitCode.OK
+    assert run(world.run_for(3600), f"node drain {owner} --wait") == ExitCode.OK
     assert running(world)["shop/db~a"] != owner
     assert run(world, f"node uncordon {owner}") == ExitCode.OK
     world.replace_device(owner)
