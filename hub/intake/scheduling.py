@@ -162,9 +162,11 @@ def run_scheduler(
         if name in targets.previous and each.version == targets.deployments[name].version
     }
     refills = {}
-    if targets.previous and not lagging:
+    waiting = {name for name, _ in targets.deployments.lagging}
+    if previous := {name: each for name, each in targets.previous.items() if name not in waiting}:
         fleet = units.take_fleet_snapshot(inputs)
-        refills = empty_waves.refill_waves(targets, waves, fleet, views, settled)
+        refillable = replace(targets, previous=previous)
+        refills = empty_waves.refill_waves(refillable, waves, fleet, views, settled)
     desired = replace(desired, places=settled | refills, refills=refills)
     return Schedule(targets=signed, placed=placed, current=inputs, desired=desired)
 
@@ -218,7 +220,7 @@ def _renaming(state: HubState, targets: DeploymentsToSchedule) -> set[str]:
         old.name
         for old in (
             *state.placed.values(),
-            *state.placed.lagging.values(),
+            *state.placed.older,
             *targets.previous.values(),
         )
         if (new := targets.deployments.get(old.name)) and new.version != old.version

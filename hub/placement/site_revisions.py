@@ -89,9 +89,9 @@ def _add_device(site: Site, device: DeviceStatus, assignments: Mapping[str, Assi
     for place in device.assigned_replicas(assignments):
         site.assigned.setdefault(place.deployment, set()).add(place.version)
     layouts_reported = device.report.layouts if device.report else ()
-    stated = {each.deployment: each.revision for each in layouts_reported}
-    running = ((e.deployment, e.version) for e in device.replicas if e.deployment not in stated)
-    for name, version in (*stated.items(), *running):
+    stated = [(each.deployment, each.revision) for each in layouts_reported]
+    running = [(e.deployment, e.version) for e in device.replicas if e.state != "stopping"]
+    for name, version in (*stated, *running):
         if name not in site.switches:
             site.reported.setdefault(name, set()).add(version)
 

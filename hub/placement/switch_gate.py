@@ -12,9 +12,9 @@ A rollback, ``--now`` and an edit that only adds or only removes workloads skip 
 switch begins at a site with a device that runs 0.6.0 or is on trial.
 """
 
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from edge.documents import Assignment, Deployment, schemas
 from edge.model import conditions
@@ -57,13 +57,15 @@ class GateInput(Struct, frozen=True, kw_only=True):
     placed: Placement
     emergencies: Container[str]
     """The deployments whose scheduled revision has ``--now``."""
+    _changes: dict[tuple[str, frozenset[int]], LayoutChange] = field(default_factory=dict)
 
-    def change(self, name: str, site: str) -> LayoutChange:
-        """Return what a site's switch would stop and start."""
-        sources = (
-            self.history.deployment(name, e) for e in self.sites[site].revisions_in_use(name)
-        )
-        return layouts.compare(filter(None, sources), self.targets[name])
+    def change(self, name: str, sources: Iterable[int]) -> LayoutChange:
+        """Return what a switch from these revisions stops and starts. Most sites ask the same."""
+        key = (name, frozenset(sources))
+        if key not in self._changes:
+            revisions = (self.history.deployment(name, each) for each in key[1])
+            self._changes[key] = layouts.compare(filter(None, revisions), self.targets[name])
+        return self._changes[key]
 
 
 def switching_sites(inputs: GateInput) -> list[SiteKey]:
@@ -98,8 +100,9 @@ def skips_gate(inputs: GateInput, name: str, site: str) -> bool:
     is_joint = (name, ANY_SITE) in inputs.lagging
     if not (inputs.sites[site].assigned.get(name) or is_joint):
         return True  # nothing serves there
-    change = inputs.change(name, site)
-    return change.is_one_sided and layouts.compare([own], inputs.targets[name]).is_one_sided
+    return inputs.change(
+        name, {own.version, *inputs.sites[site].revisions_in_use(name)}
+    ).is_one_sided
 
 
 def _waits(
@@ -116,7 +119,8 @@ def _waits(
         return
     if names := join_truncated(e.name for e in devices if not e.is_working):
         yield SiteWait(OFFLINE, f"waits until {names} is back, or revoked")
-    starting = {row.name for row in inputs.change(name, site).starting}
+    change = inputs.change(name, inputs.sites[site].revisions_in_use(name))
+    starting = {row.name for row in change.starting}
     unschedulable = unplaced.get(key, set()) | unplaced.get((name, ANY_SITE), set())
     if names := join_truncated(sorted(unschedulable & starting)):
         yield SiteWait(PREPARING, f"waits until a device can run {names}; see `edgectl why`")

@@ -81,8 +81,8 @@ class SiteLayouts(Struct, kw_only=True):
     read_revision: Callable[[str, int], Deployment | None]
     emit_event: Callable[[str, str, str], None]
     records: dict[str, SiteLayout] = field(default_factory=dict)
-    accepted_elsewhere: Mapping[str, int] = {}
-    """The highest switch number that a neighbour has accepted, by deployment."""
+    accepted_elsewhere: Mapping[str, Mapping[str, int]] = {}
+    """Deployment → neighbour's device ID → the number of the last switch that it has accepted."""
     _revisions: dict[tuple[str, int], Deployment] = field(default_factory=dict)
     _differences: dict[tuple[str, int, int, bool], bool] = field(default_factory=dict)
 
@@ -207,13 +207,14 @@ class SiteLayouts(Struct, kw_only=True):
             self._revisions[name, version] = known
         return known
 
-    @property
-    def is_behind_neighbours(self) -> bool:
-        """Return whether a neighbour has accepted a switch that this device has not."""
-        numbers = {name: each.number for name, each in self.records.items()}
-        return any(
-            number > numbers.get(name, 0) for name, number in self.accepted_elsewhere.items()
-        )
+    def neighbours_ahead(self) -> dict[str, set[str]]:
+        """Return, by deployment, the neighbours with a switch that this device has not accepted."""
+        ahead: dict[str, set[str]] = {}
+        for name, numbers in self.accepted_elsewhere.items():
+            own = self.records[name].number if name in self.records else 0
+            if devices := {device for device, number in numbers.items() if number > own}:
+                ahead[name] = devices
+        return ahead
 
     @property
     def _has_switched(self) -> bool:

@@ -42,7 +42,7 @@ def accept(
     sources = [site.revision(name, version) for version in sorted(versions)]
     change = layouts.compare(filter(None, sources), target)
     own = site.revision(name, record.revision) if record else None
-    is_vouched = site.accepted_elsewhere.get(name) == switch.number
+    is_vouched = switch.number in site.accepted_elsewhere.get(name, {}).values()
     if own and not (is_vouched or _is_allowed(site.ledger, own, target, change, gates)):
         return None
     if all(sources):

@@ -97,7 +97,8 @@ class SwitchBarrier(Struct):
         before = (layouts.records, agent.layout_statuses, agent.switch_waits)
         heard = _read_gossip(view)
         layouts.accepted_elsewhere = {
-            n: max(e.number for e in p.values()) for n, p in heard.items()
+            name: {device: each.number for device, each in peers.items()}
+            for name, peers in heard.items()
         }
         listed = layouts.listed_switches()
         if any(layouts.is_unaccepted(each) for each in listed.values()):

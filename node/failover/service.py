@@ -115,6 +115,7 @@ class FailoverService:
             on_owner_change=self._on_owner_change,
             wakeup=self.wakeups.site,
             load_data_rules=self.load_data_rules,
+            fetch_documents=lambda: self.exchange.start_sync_if_due(has_hub=self.agent.has_uplink),
             on_takeover_likely=self.runtime.activate_podman_service,
             forward_interval=max(
                 HEARTBEAT_FORWARD_INTERVAL,

@@ -58,7 +58,8 @@ class DocumentSync:
         self._served = None
         peers = self.mesh.view.peers.values()
         alive = [each.device for each in peers if each.state == "alive"]
-        if self.agent.layouts.is_behind_neighbours and not self._client.is_busy:
+        if ahead := set[str]().union(*self.agent.layouts.neighbours_ahead().values()) & {*alive}:
+            alive = sorted(ahead)
             self._client.make_due()  # the site's new replicas wait for this device
         self._send(
             self._client.start_sync_round(alive, self.clock(), has_hub=has_hub), is_first=True

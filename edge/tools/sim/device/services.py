@@ -57,6 +57,7 @@ class SimFailoverService(FailoverService):
             on_owner_change=self.status_due.set,
             wakeup=self.wakeups.site,
             load_data_rules=self.load_data_rules,
+            fetch_documents=lambda: self.exchange.start_sync_if_due(has_hub=self.agent.has_uplink),
             find_conmons=context.containers.find_conmons,
             process_started_at=lambda pid: (
                 context.containers.find_run(pid).began_at - context.booted_at
