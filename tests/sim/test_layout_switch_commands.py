@@ -5,14 +5,17 @@ from pathlib import Path
 
 import pytest
 
+from edge import health
 from edge.documents import schemas
 from edge.health import Kind
 from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim.simulation import Simulation
+from hub.api.health_rows import collect_rows
 from tests.sim import commands
 from tests.sim.combined import diagnosis
 from tests.sim.commands import (
     CRASH,
+    DATA,
     REPLICATED,
     ROLLOUT,
     SERVICE,
@@ -119,6 +122,32 @@ def test_deploy_fails_while_a_site_waits_and_now_frees_it(world, settings) -> No
     assert deploy(world, {"store": DB}, "--now", **settings) == ExitCode.OK
     assert running(world).keys() == {"shop/store~a", "shop/store~b"}
     assert not output_json(world, "status")["rollouts"]
+
+
+PINNED = DATA | {"every": "site"}
+EDITS = {
+    "rename": ({"db": DB}, {"store": DB}),
+    "add replicate": ({"db": PINNED}, {"db": DB}),
+    "drop replicate": ({"db": DB}, {"db": PINNED}),
+    "add a volume": ({"db": DB}, {"db": DB | {"volumes": ["data:/data", "logs:/logs"]}}),
+    "drop a volume": ({"db": DB | {"volumes": ["data:/data", "logs:/logs"]}}, {"db": DB}),
+    "numbered to per site": ({"db": REPLICATED}, {"db": DB}),
+    "per site to numbered": ({"db": DB}, {"db": REPLICATED}),
+}
+
+
+@pytest.mark.parametrize(("old", "new"), EDITS.values(), ids=EDITS)
+def test_waiting_is_the_only_new_problem_of_a_waiting_site(world, old, new) -> None:
+    def kinds() -> list[set[Kind]]:
+        at_hub = health.find_problems(collect_rows(world.hub.state, world.hub.writer.clock()))
+        views = (at_hub, diagnosis.current_problems())
+        return [{e.kind for e in each if e.needs_attention} for each in views]
+
+    assert deploy(world, old) == ExitCode.OK
+    lose_idle_device(world)
+    before = kinds()
+    assert deploy(world, new, "--leave-data") == ExitCode.TIMED_OUT
+    assert kinds() == [each | {Kind.SWITCH_WAITING} for each in before]
 
 
 @two_sites

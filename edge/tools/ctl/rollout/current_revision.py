@@ -67,12 +67,13 @@ def fetch_running(
     replicas: Sequence[ReplicaRow],
     rollout: RolloutRow | None = None,
 ) -> tuple[Deployment, ...]:
-    """Return the effective revision, and then the old one if a rollout has yet to replace it."""
+    """Return the effective revision, and then the old ones that it has yet to replace."""
     current = fetch_current(fleet, newest, rollout)
     if current.is_rolled_back:
         return (current.effective,)
-    assigned = (row for row in replicas if row.wanted)
-    return (newest, *old_revisions.fetch_running_fallback(fleet, newest, assigned))
+    assigned = [row for row in replicas if row.wanted]
+    fallback = old_revisions.fetch_running_fallback(fleet, newest, assigned)
+    return (newest, *fallback, *old_revisions.fetch_lagging(fleet, newest, assigned))
 
 
 def fetch_all_running(
