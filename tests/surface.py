@@ -64,6 +64,9 @@ TYPES = (
     "edge.model.replication.EpochStatus",
     "edge.model.replication.TailStatus",
     "edge.model.replication.TakeoverStatus",
+    "edge.model.switches.LayoutStatus",
+    "edge.model.switches.Switch",
+    "edge.model.switches.Upcoming",
     "edge.rollout.strategies.StrategyName",
 )
 """Types that those modules take or return but do not export, by released path."""
