@@ -10,7 +10,7 @@ from edge.placement import Placement
 from edge.trust import Ledger
 from hub.api import rows
 from hub.fleet import devices, neighbours
-from hub.placement.moves import DeploymentsToSchedule
+from hub.placement.moves import DeploymentsToSchedule, ScheduledRevisions
 from hub.store.state import FleetView
 from tests.hub.replicated_site import DB, PROMOTE, REDIS, Site, replicated
 from tests.support import builders, call_count
@@ -36,7 +36,7 @@ def view(*envelopes: bytes, **changes: object) -> FleetView:
         "alarms": {},
     }
     fields |= changes
-    targets = DeploymentsToSchedule(deployments=fields["ledger"].deployments)
+    targets = DeploymentsToSchedule(deployments=ScheduledRevisions(fields["ledger"].deployments))
     return FleetView(targets=targets, **fields)
 
 

@@ -142,7 +142,9 @@ def test_newer_revision_alone_is_no_cause_during_a_rollout() -> None:
 def test_targets_fall_back_to_the_previous_revision() -> None:
     before = builders.deployment()
     newest = builders.deployment(version=2, workloads=(builders.workload("other"),))
-    targets = moves.DeploymentsToSchedule(deployments={"web": newest}, previous={"web": before})
+    targets = moves.DeploymentsToSchedule(
+        deployments=moves.ScheduledRevisions({"web": newest}), previous={"web": before}
+    )
     old, new = Slot("web/web.1"), Slot("web/other.1")
     assert targets.spec_for_replica(old) == (before, before.workloads[0])
     assert targets.spec_for_replica(new) == (newest, newest.workloads[0])

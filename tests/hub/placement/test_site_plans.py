@@ -13,7 +13,7 @@ from edge.names import NodeName
 from edge.upgrades.site_features import TRANSITIONS_MARK
 from hub.fleet.devices import DeviceStatus, LivenessData, device_statuses, to_scheduler_node
 from hub.placement import site_plans
-from hub.placement.moves import DeploymentsToSchedule
+from hub.placement.moves import DeploymentsToSchedule, ScheduledRevisions
 from hub.placement.site_plans import FailoverPlanInput, FailoverPlanUpdate
 from node.desired import site_config
 from tests.support import builders, cdi
@@ -37,7 +37,7 @@ def plan_input(*assigned: Assignment, **changes: Any) -> FailoverPlanInput:
         "assignments": {each.device: each for each in assigned},
     }
     fields |= changes
-    targets = DeploymentsToSchedule(deployments=fields.pop("deployments"))
+    targets = DeploymentsToSchedule(deployments=ScheduledRevisions(fields.pop("deployments")))
     return FailoverPlanInput(**{"targets": targets, **fields})
 
 
@@ -352,7 +352,9 @@ def test_slot_not_yet_updated_is_planned_at_its_own_revision() -> None:
     new = builders.workload(replicas=2, failover="none")
     before = builders.deployment(workloads=(old,))
     newest = builders.deployment(version=2, workloads=(new,), fallback=1)
-    targets = DeploymentsToSchedule(deployments={"web": newest}, previous={"web": before})
+    targets = DeploymentsToSchedule(
+        deployments=ScheduledRevisions({"web": newest}), previous={"web": before}
+    )
     assigned = builders.assignment(N1, replicas=(place("web/web.1"), place("web/web.2", 2)))
     plan = only(site_plans.build_failover_plans(replace(plan_input(assigned), targets=targets)))
     assert [(each.slot, each.version) for each in plan.slots] == [("web/web.1", 1)]

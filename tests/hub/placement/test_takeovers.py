@@ -13,7 +13,7 @@ from hub.placement import takeovers
 from hub.placement.assignments import AssignmentChanges
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.inputs import ReplicaOwner
-from hub.placement.moves import DeploymentsToSchedule
+from hub.placement.moves import DeploymentsToSchedule, ScheduledRevisions
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
@@ -42,7 +42,7 @@ def owners_of(node: str = "n1", term: int = 1) -> dict[Slot, ReplicaOwner]:
 def find(
     ledger: Ledger, owners: dict[Slot, ReplicaOwner], reports: Iterable[Report]
 ) -> TakenOverReplicas:
-    targets = DeploymentsToSchedule(deployments=ledger.deployments)
+    targets = DeploymentsToSchedule(deployments=ScheduledRevisions(ledger.deployments))
     return takeovers.find_new_failovers(ledger, owners, reports, targets)
 
 
@@ -249,12 +249,15 @@ def test_slot_of_the_previous_revision_can_be_taken_over_during_a_rollout() -> N
     ledger = ledger_with()
     other = builders.deployment(version=2, workloads=(builders.workload("other"),))
     newest, before = {"web": other}, {"web": WEB}
-    targets = DeploymentsToSchedule(deployments=newest, previous=before)
+    targets = DeploymentsToSchedule(deployments=ScheduledRevisions(newest), previous=before)
     result = takeovers.find_new_failovers(ledger, owners_of(), [report_of(N2, 2)], targets)
     assert list(result) == [SLOT]
     assert (
         takeovers.find_new_failovers(
-            ledger, owners_of(), [report_of(N2, 2)], DeploymentsToSchedule(deployments=newest)
+            ledger,
+            owners_of(),
+            [report_of(N2, 2)],
+            DeploymentsToSchedule(deployments=ScheduledRevisions(newest)),
         )
         == {}
     )

@@ -8,19 +8,20 @@ import pickle
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
+from types import SimpleNamespace
 from typing import Literal, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from edge.documents import Voters
 from edge.names import Slot
-from edge.placement.layout_edits.renames import outline_revision
 from edge.placement.quorum import quorum_size
 from netmesh.gossip import RESTART_GRACE_MAX
-from node.lease.layout_edits.succession import Succession
+from node.desired.site_layouts import Barrier, SiteLayout
+from node.failover.barrier import SwitchBarrier
 from node.lease.manager import DesiredLease, LeaseManager, OutgoingLeaseMessage
 from node.lease.protocol import LeaseMessage, Voter
-from tests.support import builders
 
 LEASE = 4.0
 START = 1000.0
@@ -28,7 +29,7 @@ START = 1000.0
 
 Action = Literal[
     "request",
-    "rename",
+    "fence",
     "extend",
     "release",
     "adopt",
@@ -40,8 +41,12 @@ Action = Literal[
 ]
 """``adopt`` fetches the newest voter list. ``restore`` boots with the disk of instant 0.
 
-``rename`` requests the lease of a new name, while the old container still runs.
+``fence`` lets a voter end its votes for the old layout, if it may. The new layout starts once most
+voters are fenced, and needs no lease.
 """
+BARRIER = Barrier(sources=(1,), previous=1, waiting=("db",))
+SWITCH = SiteLayout(revision=2, number=1, first=2, newest=2, changed=("db",))
+"""Every device has accepted this switch, and none stops its old container."""
 
 
 class Event(NamedTuple):
@@ -67,8 +72,6 @@ class Scenario:
     """Otherwise a reply arrives at once or is lost, which leaves far fewer states."""
     has_long_delays: bool = True
     """Otherwise a packet is lost unless it arrives before the next instant."""
-    renamed: str = ""
-    """Each of these devices has a revision with yet another name for the workload."""
     hidden: str = ""
     """The devices that the hub omits from the site's plan."""
 
@@ -99,6 +102,22 @@ class State(NamedTuple):
     newest_list: int
 
 
+class Manager(LeaseManager, kw_only=True):
+    """A device's lease manager, with the one fact of its switch that the search changes."""
+
+    is_fenced: bool = False
+
+    def attach_barrier(self) -> SwitchBarrier:
+        record = replace(SWITCH, barrier=replace(BARRIER, is_fenced=self.is_fenced))
+        agent = SimpleNamespace(layouts=SimpleNamespace(records={"shop": record}))
+        return SwitchBarrier(agent, self, gossip=None)
+
+    def detach_barrier(self) -> None:
+        """Remove the barrier's callbacks, which can be neither copied nor compared."""
+        self.site_revision = None
+        self.voter.is_outdated = None
+
+
 OFF = 0
 """The index of the manager that stands for a device without power."""
 
@@ -118,7 +137,7 @@ class Search:
         voters = "".join(each.members for each in scenario.lists)
         self.names = sorted({"a", *voters, *(each.device for each in scenario.events)})
         self.instants = sorted({at for each in scenario.events for at in each.instants})
-        self.managers = [LeaseManager(me="", voter=Voter(me=""))]
+        self.managers = [Manager(me="", voter=Voter(me=""))]
         self.packets: list[Packet] = []
         self._manager_numbers: dict[bytes, int] = {}
         self._packet_numbers: dict[Packet, int] = {}
@@ -143,11 +162,12 @@ class Search:
                     queue.append(successor)
         return Result(len(parents), frozenset(all_holders), ())
 
-    def _set_up_site(self) -> dict[str, LeaseManager]:
-        site = {name: LeaseManager(me=name, voter=Voter(me=name)) for name in self.names}
+    def _set_up_site(self) -> dict[str, Manager]:
+        site = {name: Manager(me=name, voter=Voter(me=name)) for name in self.names}
         for manager in site.values():
+            manager.attach_barrier()
             self._apply_documents(manager, self.scenario.lists[0].version, 0.0)
-        for peer, request in request_lease(site["a"], "db", START):
+        for peer, request in request_lease(site["a"], START):
             for _, reply in site[peer].receive("a", request, START):
                 site["a"].receive(peer, reply, START)
         assert site["a"].held_leases(START)
@@ -155,8 +175,12 @@ class Search:
 
     def _lease_holders(self, state: State) -> list[str]:
         """A lease counts to its very end, because the guard needs the last seconds for the kill."""
-        holders = (e for number in state.devices for e in self.managers[number].holders.values())
-        return [f"{each.me} {each.slot}" for each in holders if each.until > START + state.instant]
+        managers = [self.managers[number] for number in state.devices]
+        holders = (each for manager in managers for each in manager.holders.values())
+        running = [f"{e.me} {e.slot}" for e in holders if e.until > START + state.instant]
+        voters = self.scenario.lists[state.newest_list].members
+        fenced = sum(each.is_fenced for each in managers if each.me in voters)
+        return [*running, "the new layout"] if fenced >= quorum_size(len(voters)) else running
 
     def _trace(self, state: State, parents: dict[State, State | None]) -> tuple[str, ...]:
         steps = []
@@ -222,6 +246,7 @@ class Search:
             return OFF, 0
         now = START + instant
         manager = pickle.loads(pickle.dumps(self.managers[number]))  # noqa: S301 - a fast copy
+        barrier = manager.attach_barrier()
         manager.voter.set_manifest_lease(LEASE, now)
         match step:
             case int():
@@ -229,11 +254,11 @@ class Search:
                 messages = manager.receive(packet.sender, packet.message, now)
             case "request" | "extend":
                 manager.restart_grace = RESTART_GRACE_MAX if step == "extend" else 0.0
-                name = manager.me if manager.me in self.scenario.renamed else "db"
-                messages = request_lease(manager, name, now)
+                messages = request_lease(manager, now)
                 manager.restart_grace = 0.0
-            case "rename":
-                messages = request_lease(manager, "new", now)
+            case "fence":
+                manager.is_fenced |= barrier._may_fence("shop", SWITCH, now)
+                messages = []
             case "release":
                 messages = manager.step({}, frozenset(), now)
             case "adopt":
@@ -245,7 +270,7 @@ class Search:
         sent = {self._number_packet(Packet(manager.me, *each)) for each in messages}
         return self._number_manager(manager), sum(1 << index for index in sent)
 
-    def _start_daemon(self, old: LeaseManager, action: Action, now: float) -> LeaseManager:
+    def _start_daemon(self, old: Manager, action: Action, now: float) -> Manager:
         """Keep what `FailoverLoop` keeps on the disk and, for a restart, on the tmpfs."""
         disk = self._initial[old.me].voter if action == "restore" else old.voter
         voter = Voter(me=old.me)
@@ -254,9 +279,12 @@ class Search:
         if action != "damage":
             voter.terms.update(disk.terms)
             voter.record_lease_length(disk.longest_lease, now)
-        manager = LeaseManager(me=old.me, voter=voter)
+        is_fenced = old.is_fenced and action in {"restart", "reboot"}
+        manager = Manager(me=old.me, voter=voter, is_fenced=is_fenced)
+        manager.attach_barrier()
         if action == "restart":
-            voter.restore_votes(old.voter.promises or None, old.voter.survey.ends_at, now)
+            votes = {slot: replace(each, revision=0) for slot, each in old.voter.promises.items()}
+            voter.restore_votes(votes or None, old.voter.survey.ends_at, now)
             for lease in old.held_leases(now).values():
                 manager.restore(lease, LEASE)
         else:
@@ -264,14 +292,15 @@ class Search:
         self._apply_documents(manager, disk.version, now)
         return manager
 
-    def _apply_documents(self, manager: LeaseManager, version: int, now: float) -> None:
+    def _apply_documents(self, manager: Manager, version: int, now: float) -> None:
         members = next(each.members for each in self.scenario.lists if each.version == version)
         document = Voters(fleet="f", site="s", version=version, voters=tuple(members), issued_at=0)
         manager.voter.site_devices = frozenset(self.names).difference(self.scenario.hidden)
         manager.voter.set_manifest_lease(LEASE, now)
         manager.set_voters(document, now)
 
-    def _number_manager(self, manager: LeaseManager) -> int:
+    def _number_manager(self, manager: Manager) -> int:
+        manager.detach_barrier()
         key = msgspec.msgpack.encode(manager, order="deterministic")
         if key not in self._manager_numbers:
             self._manager_numbers[key] = len(self.managers)
@@ -285,12 +314,8 @@ class Search:
         return self._packet_numbers[packet]
 
 
-def request_lease(manager: LeaseManager, name: str, now: float) -> list[OutgoingLeaseMessage]:
+def request_lease(manager: Manager, now: float) -> list[OutgoingLeaseMessage]:
     """Acquire or renew the lease. Device ``a`` uses term 1, ``b`` term 2, and so on."""
     term = ord(manager.me) - ord("a") + 1
-    slot = Slot(f"shop/{name}.1")
-    workload = builders.workload(name, failover="strict")
-    outline = outline_revision(builders.deployment("shop", workloads=(workload,)), workload)
-    manager.succession = Succession(outlines={slot: outline})
-    wanted = {slot: DesiredLease(term=term, lease=LEASE)}
+    wanted = {Slot("shop/db.1"): DesiredLease(term=term, lease=LEASE)}
     return manager.step(wanted, frozenset(manager.holders), now)

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from edge.documents import Voters
 from edge.names import Slot
 from node.lease import protocol
+from node.lease.copy_notes import CopyNote
 from node.lease.manager import DesiredLease, LeaseManager
 from node.lease.protocol import (
     LeaseDenied,
@@ -280,6 +281,33 @@ def test_ignores_extra_fields_from_a_newer_release(message: protocol.LeaseMessag
     fields = msgspec.msgpack.decode(protocol.encode(message))
     fields = [[*each, "later"] if isinstance(each, list) else each for each in fields]
     assert protocol.decode(msgspec.msgpack.encode([*fields, {"later": 1}])) == message
+
+
+class OldRequest(msgspec.Struct, array_like=True, tag="r"):
+    """UNTIL 0.8.0: a `LeaseRequest` as release 0.6.0 defines it."""
+
+    slot: str
+    term: int
+    lease: float
+    voters: int
+    round: int
+    note: protocol.JobRunRecord = protocol.NO_JOB_RUN_RECORD
+    copy_note: CopyNote | None = None
+    outline: tuple[bytes, bool] | None = None
+
+
+@pytest.mark.parametrize("outline", [None, (b"abc" * 64, False)])
+def test_reads_a_request_of_the_last_release(outline: tuple[bytes, bool] | None) -> None:
+    old = OldRequest(SLOT, 1, LEASE, 1, 1, outline=outline)
+    message = protocol.decode(msgspec.msgpack.encode(old))
+    assert isinstance(message, LeaseRequest)
+    assert msgspec.structs.replace(message, unused=None) == request()
+    assert not denial(voter().receive(message, "d-a", 10.0))
+
+
+def test_the_last_release_reads_a_request_with_a_revision() -> None:
+    body = protocol.encode(msgspec.structs.replace(request(), revision=7))
+    assert msgspec.msgpack.decode(body, type=OldRequest) == OldRequest(SLOT, 1, LEASE, 1, 1)
 
 
 class Site:

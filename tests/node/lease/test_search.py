@@ -5,6 +5,7 @@ Device ``a`` holds a lease of 4 s at instant 0. An extension lasts 61.5 s.
 
 import pytest
 
+from node.failover.barrier import SwitchBarrier
 from node.lease.manager import LeaseManager
 from node.lease.protocol import Voter
 from tests.node.lease.search import Action, Event, Scenario, Search, VoterList
@@ -31,6 +32,7 @@ def replacement(before: str, after: str, *instants: int) -> Scenario:
 
 EXTENSION = may("a", "extend", 1)
 TAKEOVER = may("b", "request", 6)
+FENCES = may("bc", "fence", 1, 5)
 RESTORED_MAJORITY = EXTENSION + may("bc", "restore", 1) + TAKEOVER
 
 QUICK = {
@@ -70,26 +72,17 @@ QUICK = {
         has_long_delays=False,
     ),
     "replaced-only-voter": replacement("b", "c", 1, 6, 62, 63),
-    "rename": Scenario(may("b", "request", 1, 5), renamed="b"),
-    "rename-on-the-holder": Scenario(may("a", "rename", 1, 5)),
+    "switch": Scenario(may("a", "request", 2, 5) + FENCES),
+    "switch-after-reboots": Scenario(may("bc", "reboot", 1) + FENCES),
 }
 LONG = {
-    "rename-and-rollback": Scenario(
-        may("b", "request", 3, 5) + may("a", "request", 3, 5), renamed="b"
+    "switch-and-takeover": Scenario(may("ab", "request", 5) + FENCES),
+    "switch-and-restarts": Scenario(may("bc", "restart", 1, 5) + may("a", "request", 5) + FENCES),
+    "switch-and-restored-majority": Scenario(
+        EXTENSION + may("bc", "restore", 1) + may("bc", "fence", 6, 63), has_long_delays=False
     ),
-    "chain-of-renames": Scenario(may("bc", "request", 3, 5), renamed="bc"),
-    "rename-and-release": Scenario(
-        may("a", "release", 1) + may("ab", "request", 2),
-        lists("c"),
-        renamed="b",
-        has_delayed_replies=True,
-    ),
-    "rename-and-restarts": Scenario(
-        may("bc", "restart", 1) + may("b", "request", 1, 5), renamed="b"
-    ),
-    "rename-and-restored-majority": Scenario(RESTORED_MAJORITY, renamed="b", has_long_delays=False),
-    "rename-and-added-voters": Scenario(
-        may("abbc", "adopt", 1) + EXTENSION + TAKEOVER, lists("a", "ab", "abc"), renamed="b"
+    "switch-and-added-voters": Scenario(
+        may("abbc", "adopt", 1) + EXTENSION + may("bc", "fence", 6, 70), lists("a", "ab", "abc")
     ),
     "restored-majority-with-delays": Scenario(RESTORED_MAJORITY),
     "three-contenders": Scenario(may("a", "request", 2) + may("bc", "request", 4)),
@@ -149,13 +142,24 @@ def test_two_devices_never_hold_the_lease(name):
         ("late-list", "start_survey"),
         ("late-list-and-missed-list", "start_survey"),
         ("replaced-only-voter", "mark_uninformed"),
-        ("rename", "_excluding_replica"),
-        ("rename-on-the-holder", "_excluding_replica"),
     ],
 )
 def test_the_search_finds_an_overlap_without_a_safeguard(monkeypatch, name, safeguard):
     monkeypatch.setattr(Voter, safeguard, lambda *_: None)
     assert Search(QUICK[name]).run().overlap
+
+
+def test_the_search_finds_an_overlap_if_a_fenced_voter_still_votes(monkeypatch):
+    def _is_outdated(*_):
+        return False
+
+    monkeypatch.setattr(SwitchBarrier, "_is_outdated", _is_outdated)
+    assert Search(QUICK["switch"]).run().overlap
+
+
+def test_the_search_finds_an_overlap_if_a_rebooted_voter_is_fenced_at_once(monkeypatch):
+    monkeypatch.setattr(Voter, "knows_its_promises", lambda *_: True)
+    assert Search(QUICK["switch-after-reboots"]).run().overlap
 
 
 def test_the_search_finds_an_overlap_if_reports_omit_unfinished_extensions(monkeypatch):
