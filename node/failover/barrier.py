@@ -34,7 +34,7 @@ POLL_INTERVAL = 0.25
 """Seconds between checks while this device prepares for a switch, or has a promise to outlast."""
 
 
-class Progress(Struct, frozen=True, array_like=True):
+class SwitchProgress(Struct, frozen=True, array_like=True):
     """A device's gossip about a deployment's last switch."""
 
     number: Counter
@@ -48,7 +48,7 @@ class SiteProgress(Struct, frozen=True, kw_only=True):
 
     view: MeshView
     sick: Container[str]
-    peers: Mapping[str, Progress]
+    peers: Mapping[str, SwitchProgress]
     """Only those that have accepted this very switch."""
     fenced_voters: int
     voters: int
@@ -118,7 +118,7 @@ class SwitchBarrier(Struct):
         return before != (layouts.records, agent.layout_statuses, agent.switch_waits)
 
     def _site_progress(
-        self, view: MeshView, sick: Container[str], peers: Mapping[str, Progress]
+        self, view: MeshView, sick: Container[str], peers: Mapping[str, SwitchProgress]
     ) -> SiteProgress:
         voters = self.leasing.voter.voters
         fenced = sum(each.is_fenced for device, each in peers.items() if device in voters)
@@ -176,7 +176,9 @@ class SwitchBarrier(Struct):
         record = self.agent.layouts.records.get(deployment_of(slot))
         return bool(record and record.barrier and not record.barrier.is_stopped)
 
-    def _publish(self, listed: Container[str], heard: Mapping[str, Mapping[str, Progress]]) -> None:
+    def _publish(
+        self, listed: Container[str], heard: Mapping[str, Mapping[str, SwitchProgress]]
+    ) -> None:
         """Gossip each switch for as long as the hub lists it, or any device has yet to finish."""
         entries = {}
         for name, record in self.agent.layouts.records.items():
@@ -209,18 +211,20 @@ class SwitchBarrier(Struct):
         return tuple(statuses)
 
 
-def _progress(record: SiteLayout) -> Progress:
+def _progress(record: SiteLayout) -> SwitchProgress:
     if barrier := record.barrier:
-        return Progress(record.number, barrier.is_stopped, barrier.is_fenced)
-    return Progress(record.number, is_stopped=True, is_fenced=False, is_finished=True)
+        return SwitchProgress(record.number, barrier.is_stopped, barrier.is_fenced)
+    return SwitchProgress(record.number, is_stopped=True, is_fenced=False, is_finished=True)
 
 
-def _read_gossip(view: MeshView) -> dict[str, dict[str, Progress]]:
+def _read_gossip(view: MeshView) -> dict[str, dict[str, SwitchProgress]]:
     """Return the neighbours' progress, by deployment and then by device."""
-    heard: dict[str, dict[str, Progress]] = {}
+    heard: dict[str, dict[str, SwitchProgress]] = {}
     for device in view.peers:
         entries = view.gossip.get(device, {})
         for key in (each for each in entries if each.startswith(GOSSIP_PREFIX)):
-            if progress := decoding.try_decode(entries[key], Progress, codec=decoding.MSGPACK):
+            if progress := decoding.try_decode(
+                entries[key], SwitchProgress, codec=decoding.MSGPACK
+            ):
                 heard.setdefault(key.removeprefix(GOSSIP_PREFIX), {})[device] = progress
     return heard

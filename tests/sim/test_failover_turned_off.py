@@ -18,7 +18,7 @@ pytestmark = pytest.mark.long
 
 @pytest.mark.parametrize("together", [True, False])
 @pytest.mark.parametrize("world", [{"a": 3}], indirect=True)
-def test_standby_keeps_its_term_while_failover_is_off(world, together) -> None:
+def test_failover_works_again_after_it_was_off(world, together) -> None:
     def set_failover(mode: str) -> None:
         workloads = dict.fromkeys(("db", "web"), SERVICE | {"failover": mode})
         assert deploy(world, workloads, together=together) == ExitCode.OK
@@ -34,10 +34,11 @@ def test_standby_keeps_its_term_while_failover_is_off(world, together) -> None:
     standby.cut_power()
     standby.boot()
     world.run_for(10)
-    assert standby.daemon.site.failover.ownership.dormant["shop/web.1"] >= 7
     set_failover("strict")
-    assert standby.daemon.site.failover.ownership.current_term("shop/web.1") >= 7
     assert {each.node for each in world.container_runs} == owners
+    world.nodes[holder].cut_power()
+    running = [each.slot for each in world.run_for(40).container_runs if each.is_running]
+    assert sorted(running) == ["shop/db.1", "shop/web.1"]
 
 
 @pytest.mark.parametrize("old", ["strict", "available"])
@@ -46,7 +47,7 @@ def test_standby_that_misses_the_end_of_failover_starts_no_second_copy(world, ol
     (first,) = world.run_for(5).container_runs
     standbys = sorted(world.nodes.keys() - {first.node})
     world.network.cut_links(network.links_between_groups(standbys, [network.BROKER]))
-    assert deploy(world, {"db": SERVICE | {"failover": "none"}}) == ExitCode.OK
+    deploy(world, {"db": SERVICE | {"failover": "none"}}, "--now")
     assert {each.node for each in world.run_for(60).container_runs} == {first.node}
 
 
@@ -91,9 +92,9 @@ class StrictSite:
         self.uplinks = network.links_between_groups(self.standbys, [network.BROKER])
         world.network.cut_links(self.uplinks)
 
-    def deploy(self, mode: str) -> int:
+    def deploy(self, mode: str, *options: str) -> int:
         workloads = {name: SERVICE | e | {"failover": mode} for name, e in self.workloads.items()}
-        return deploy(self.world, workloads, **self.settings)
+        return deploy(self.world, workloads, *options, **self.settings)
 
     def has_run_twice(self) -> bool:
         pairs = combinations(self.world.container_runs, 2)
@@ -120,8 +121,8 @@ def site(world, request, monkeypatch) -> StrictSite:
     return StrictSite(world, *SHAPES[request.param])
 
 
-def test_standbys_without_the_update_take_nothing_over_in_a_later_split(world, site) -> None:
-    assert site.deploy("none") == ExitCode.OK
+def test_standbys_without_an_uplink_take_nothing_over_in_a_later_split(world, site) -> None:
+    site.deploy("none", "--now")
     world.network.cut_links(site.lan)
     world.run_for(30)
     assert site.runs_once()
@@ -139,11 +140,14 @@ def test_returning_owner_waits_for_a_takeover_that_the_hub_has_missed(world, sit
     assert not site.has_run_twice()
 
 
-def test_update_needs_no_quorum_and_a_second_copy_ends_with_the_split(world, site) -> None:
+@pytest.mark.parametrize("options", ["", "--now"], ids=["gate", "now"])
+def test_update_in_a_split_waits_until_the_split_ends(world, site, options) -> None:
     world.network.cut_links(site.lan)
     world.run_for(30)
-    assert site.deploy("none") == ExitCode.OK
+    assert site.deploy("none", options) == ExitCode.TIMED_OUT
     world.network.restore_links(site.lan)
     world.network.restore_links(site.uplinks)
-    world.run_for(40)
+    world.run_for(90)
     assert site.runs_once()
+    assert not any(each.is_strict for each in world.container_runs if each.is_running)
+    assert not site.has_run_twice()

@@ -1,4 +1,4 @@
-"""A replica becomes ``strict`` while its old container runs on, without a lease."""
+"""A replica gets failover, while its old container may run on without a lease."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim import network
 from edge.tools.sim.simulation import Simulation
 from tests.sim import commands
-from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run
+from tests.sim.commands import ROLLOUT, SERVICE, deploy, run
 from tests.sim.enumeration import cases, transitions
 
 world = commands.world
@@ -78,31 +78,16 @@ def test_revoking_a_dead_owner_recovers_the_replica(world) -> None:
     assert len(running_nodes(world.run_for(30)) - {owner}) == 1
 
 
-def test_job_that_rolls_back_alone_in_a_strict_group_starts_once(world) -> None:
-    job = {"image": SERVICE["image"], "run": {"at": "* * * * *"}}
-    old = {"db": NONE, "cache": job | {"failover": "none"}}
-    new = {"db": STRICT, "cache": job | CRASH | {"failover": "strict"}}
-    assert deploy(world, old, together=True) == ExitCode.OK
-    assert deploy(world, new, together=True, rollout=ROLLOUT) == ExitCode.OK
-    (first,) = running_nodes(world.run(70))
-    world.nodes[first].cut_power()
-    world.run(90).nodes[first].boot()
-    (second,) = running_nodes(world)
-    (third,) = world.nodes.keys() - {first, second}
-    assert run(world, f"node cordon {third}") == ExitCode.OK
-    world.run(121).nodes[second].cut_power()
-    assert running_nodes(world.run(170)) == {first}
-    assert [each.version for each in world.container_runs if each.attempt] == [2, 1]
-
-
-@pytest.mark.parametrize(("mode", "starts"), [("none", False), ("available", True)])
-def test_move_from_a_silent_device_starts_only_if_it_could_fail_over(mode, starts) -> None:
+@pytest.mark.parametrize("mode", ["none", "available"])
+def test_move_from_a_silent_device_waits_for_that_device(mode) -> None:
     before = transitions.deploy(db=transitions.OLD | transitions.BACK | {"failover": mode})
     after = transitions.deploy(db=transitions.OLD | transitions.FRONT | transitions.STRICT)
     with cases.settled(transitions.Transition((before,), ())) as played:
         played.simulation.nodes["n1"].kill_daemon()
         played.perform(after)
-        assert (running_nodes(played.simulation.run_for(40)) != {"n1"}) == starts
+        assert not any(each.is_strict for each in played.simulation.run_for(40).container_runs)
+        played.simulation.nodes["n1"].start_daemon()
+        assert running_nodes(played.simulation.run_for(40)) & {"n2", "n3"}
 
 
 def fail_over_in_a_rollout(world, pinned: dict, mode: str, side: str, **settings: object) -> tuple:
@@ -141,20 +126,19 @@ def test_rollback_to_none_ends_a_second_copy_when_the_split_heals(world, mode, n
 
 
 @pytest.mark.parametrize("side", ["owner", "standbys"])
-def test_rollback_to_none_never_stops_the_only_original_of_a_volume(world, side) -> None:
-    pinned = {"db": NONE | {"volumes": ["data:/data:cache"]}}
+def test_rollback_to_none_returns_to_the_only_original_of_a_volume(world, side) -> None:
+    pinned = {"db": NONE | {"volumes": ["data:/data"]}}
     abort_and_heal(world, fail_over_in_a_rollout(world, pinned, "available", side))
-    assert world.container_runs[0].is_running
+    assert running_nodes(world) == {world.container_runs[0].node}
 
 
 @pytest.mark.parametrize("is_owner_lost", [False, True])
-def test_takeover_that_rolls_back_alone_yields_only_to_the_owner(world, is_owner_lost) -> None:
+def test_takeover_that_fails_in_a_split_leaves_one_copy(world, is_owner_lost) -> None:
     links = fail_over_in_a_rollout(world, {"db": NONE}, "available", "owner")
-    first, takeover = world.container_runs
+    first, takeover = (each for each in world.container_runs if each.is_running)
     takeover.is_hung = True
     if is_owner_lost:
         world.nodes[first.node].cut_power()
-        assert running_nodes(world.run_for(90))
     else:
         world.run_for(20).network.restore_links(links)
-        assert len(running_nodes(world.run_for(90))) == 1
+    assert len(running_nodes(world.run_for(90))) == 1

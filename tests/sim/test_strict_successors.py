@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from edge import envelope
-from edge.health.problems import Kind
 from edge.tools.ctl.output import toml
 from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim import network
@@ -15,7 +14,6 @@ from edge.tools.sim.device import runtime
 from hub.intake import decision
 from hub.upgrades.inputs import has_short_lease
 from tests.sim import commands
-from tests.sim.combined import diagnosis, edgectl
 from tests.sim.commands import CRASH, ROLLOUT, SERVICE, run
 
 world = commands.world
@@ -27,10 +25,10 @@ NEW_IMAGE = {"image": "registry.example/app:2"}
 with_and_without_rollout = pytest.mark.parametrize("settings", [{}, {"rollout": ROLLOUT}])
 
 
-def deploy(world, workloads, settings, timeout=90) -> int:
+def deploy(world, workloads, settings, timeout=90, options="") -> int:
     manifest = {"name": "shop", "workload": workloads} | settings
     Path("shop.toml").write_text(toml.format_manifest(manifest))
-    return run(world, f"deploy shop.toml --yes --timeout {timeout}s")
+    return run(world, f"deploy shop.toml --yes --timeout {timeout}s {options}")
 
 
 def on(world, node: str) -> dict:
@@ -68,7 +66,7 @@ def test_successor_outlasts_the_lease_of_an_isolated_owner(world, settings, name
     moved = STRICT | every | on(world, "n2")
     assert deploy(world, {"db": STRICT | on(world, "n1")}, settings) == ExitCode.OK
     isolate(world, "n1", 40)
-    deploy(world, {name: moved}, settings, timeout=20)
+    deploy(world, {name: moved}, settings, timeout=20, options="--now")
     assert_one_at_a_time(world, slot)
     assert_one_at_a_time(world.run_for(50), slot)
 
@@ -98,7 +96,7 @@ def test_successor_stays_with_the_data_during_a_slow_pull(world, monkeypatch, to
 def test_returning_owner_does_not_start_the_old_name_again(world):
     assert deploy(world, {"db": STRICT | DATA}, {}) == ExitCode.OK
     isolate(world, world.run_for(20).container_runs[0].node, 40)
-    deploy(world.run_for(0.3), {"new": STRICT | DATA}, {})
+    deploy(world.run_for(0.3), {"new": STRICT | DATA}, {}, options="--now")
     assert_one_at_a_time(world.run_for(60), "new.1")
     assert [each.slot for each in world.container_runs].count("shop/db.1") == 1
 
@@ -111,8 +109,8 @@ def test_rollback_of_a_rename_runs_one_copy(world, fault):
     assert_one_at_a_time(world.run_for(20), "db.1")
 
 
-def fail_rename_offline(world, old: dict, seconds: float):
-    """Cut site a off as a broken successor starts there; return the old name's new container."""
+def fail_rename_offline(world, old: dict, seconds: float) -> None:
+    """Cut site a off as a broken successor starts there. Only the hub can switch the site back."""
     assert deploy(world, {"db": old}, {}) == ExitCode.OK
     broken = STRICT | NEW_IMAGE | {"env": {"SIM_FAULT": "unhealthy"}, "sites": ["a"]}
     deploy(world, {"new": broken}, {"rollout": ROLLOUT}, timeout=1)
@@ -120,38 +118,19 @@ def fail_rename_offline(world, old: dict, seconds: float):
         if world.run_for(0.5).container_runs[-1].slot == "shop/new.1":
             break
     cut(world, ["n1", "n2", "n3"], [network.BROKER], seconds)
-    assert_one_at_a_time(world.run_for(60), "db.1")
-    return world.container_runs[-1]
+    assert {each.slot for each in world.run_for(60).container_runs[1:]} == {"shop/new.1"}
 
 
-def test_failed_rename_rolls_back_without_the_hub(world):
-    restored = fail_rename_offline(world, STRICT, 90)
-    assert restored.term > world.container_runs[0].term
-    world.nodes[restored.node].restart_daemon()
-    assert_one_at_a_time(world.run_for(150), "db.1")
-    assert restored.is_running
+def test_failed_rename_rolls_back_when_the_hub_returns(world):
+    fail_rename_offline(world, STRICT, 70)
+    assert_one_at_a_time(world.run_for(90), "db.1")
     assert deploy(world, {"new": STRICT}, {"rollout": ROLLOUT}) == ExitCode.OK
     assert_one_at_a_time(world, "new.1")
 
 
-def test_successor_is_retried_if_no_hub_confirms_the_rollback(world):
-    restored = fail_rename_offline(world, STRICT, 70)
-    cut(world, [network.HUB], [network.BROKER], 150)
-    assert world.run_for(140).container_runs[-1].slot == "shop/new.1"
-    assert restored.was_stopped
-    assert_one_at_a_time(world.run_for(90), "db.1")
-
-
-def test_name_that_was_restored_without_the_hub_fails_over(world):
-    restored = fail_rename_offline(world, STRICT, 200)
-    cut(world, [restored.node], sorted(world.nodes.keys() - {restored.node}), 60)
-    for seconds in (55, 60, 120):
-        assert_one_at_a_time(world.run_for(seconds), "db.1")
-
-
 @pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True)
 @pytest.mark.parametrize("name", ["new", "db", "third"])
-def test_other_site_waits_for_a_name_that_was_restored_without_the_hub(world, monkeypatch, name):
+def test_other_site_waits_for_a_site_with_a_failed_rename(world, monkeypatch, name):
     fail_rename_offline(world, STRICT | {"sites": ["a"]}, 70)
     monkeypatch.setattr(runtime, "CONTAINER_STOP_SECONDS", (9.0, 9.0))
     monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (0.1, 0.1))
@@ -160,17 +139,20 @@ def test_other_site_waits_for_a_name_that_was_restored_without_the_hub(world, mo
     assert world.container_runs[-1].node in {"n4", "n5", "n6"}
 
 
+@pytest.mark.parametrize(("options", "seconds"), [("--now", 60), ("", 150)], ids=["now", "gate"])
 @pytest.mark.parametrize("is_deleted", [True, False])
-def test_owner_that_misses_several_revisions_still_excludes_the_last(world, is_deleted):
+def test_owner_that_misses_several_revisions_still_excludes_the_last(
+    world, is_deleted, options, seconds
+):
     moved = STRICT | on(world, "n2")
     assert deploy(world, {"db": STRICT | {"lease": "40s"} | on(world, "n1")}, {}) == ExitCode.OK
     isolate(world, "n1", 90)
     if is_deleted:
         run(world, "delete shop --yes --timeout 1s")
     else:
-        deploy(world, {"second": moved}, {}, timeout=1)
-    deploy(world, {"third": moved}, {}, timeout=1)
-    assert_one_at_a_time(world.run_for(50), "third.1")
+        deploy(world, {"second": moved}, {}, timeout=1, options=options)
+    deploy(world, {"third": moved}, {}, timeout=1, options=options)
+    assert_one_at_a_time(world.run_for(seconds), "third.1")
 
 
 @with_and_without_rollout
@@ -198,15 +180,6 @@ def test_update_from_strict_stops_first(world, mode):
     assert_one_at_a_time(world, "db.1")
 
 
-def test_old_container_with_a_lease_is_exclusive(world, monkeypatch):
-    assert deploy(world, {"db": SERVICE | {"failover": "none"}}, {}) == ExitCode.OK
-    assert deploy(world, {"db": STRICT}, {}) == ExitCode.OK
-    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (15.0, 15.0))
-    deploy(world, {"db": STRICT | {"image": "registry.example/app:3"}}, {}, 1)
-    assert [each.version for each in world.run_for(8).container_runs if each.is_running] == [2]
-    assert Kind.REPLICA_NOT_EXCLUSIVE not in {each.kind for each in diagnosis.current_problems()}
-
-
 def test_update_from_strict_that_moves_waits_for_the_isolated_owner(world):
     moved = SERVICE | on(world, "n2")
     assert deploy(world, {"db": STRICT | on(world, "n1")}, {}) == ExitCode.OK
@@ -216,28 +189,25 @@ def test_update_from_strict_that_moves_waits_for_the_isolated_owner(world):
 
 
 @with_and_without_rollout
-def test_change_to_strict_is_not_exclusive_until_the_former_owner_confirms(world, settings):
-    def is_exclusive() -> bool:
-        return all(e.kind is not Kind.REPLICA_NOT_EXCLUSIVE for e in diagnosis.current_problems())
-
+@pytest.mark.parametrize("options", ["", "--now"], ids=["gate", "now"])
+def test_change_to_strict_waits_until_the_former_owner_confirms(world, settings, options):
     assert deploy(world, {"db": SERVICE}, settings) == ExitCode.OK
     isolate(world, world.run_for(5).container_runs[0].node, 60)
-    assert deploy(world.run_for(10), {"db": STRICT}, settings) == ExitCode.OK
-    assert sum(each.is_running for each in world.container_runs) == 2
-    assert not is_exclusive()
-    assert sum(each.is_running for each in world.run_for(80).container_runs) == 1
-    assert is_exclusive()
+    assert deploy(world.run_for(10), {"db": STRICT}, settings, 30, options) == ExitCode.TIMED_OUT
+    *old, new = world.run_for(80).container_runs
+    assert (new.is_strict, new.is_running) == (True, True)
+    assert all(not each.is_strict and each.ended_at <= new.began_at for each in old)
 
 
 @pytest.mark.parametrize("world", [{"a": 5}], indirect=True)
-def test_rollout_renames_several_replicas_in_pairs(world):
+def test_rename_of_several_replicas_stops_all_old_ones_first(world):
     three = STRICT | {"replicas": 3}
     assert deploy(world, {"db": three}, {}) == ExitCode.OK
     assert deploy(world, {"new": three | NEW_IMAGE}, {"rollout": ROLLOUT}) == ExitCode.OK
-    runs = {each.slot: each for each in world.container_runs}
-    for number in (1, 2, 3):
-        gap = runs[f"shop/new.{number}"].began_at - runs[f"shop/db.{number}"].ended_at
-        assert 0 <= gap < 3
+    stops = [each.ended_at for each in world.container_runs if "/db" in each.slot]
+    starts = [each.began_at for each in world.container_runs if "/new" in each.slot]
+    assert len(starts) == 3
+    assert max(stops) <= min(starts) <= max(starts) < min(stops) + 3
 
 
 @pytest.mark.parametrize("was_together", [True, False])
@@ -275,22 +245,61 @@ def deliver_by_bundle(world, monkeypatch, workloads, settings) -> None:
         daemon.wakeup.site.set()
 
 
+def test_offline_bundle_does_not_switch_a_site(world, monkeypatch):
+    assert deploy(world, {"db": STRICT}, {}) == ExitCode.OK
+    deliver_by_bundle(world, monkeypatch, {"new": STRICT}, {"rollout": ROLLOUT})
+    assert [each.is_running for each in world.run_for(40).container_runs] == [True]
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+@pytest.mark.parametrize("is_bundled", [False, True], ids=["hub", "bundle"])
+@pytest.mark.parametrize("data", [{}, {"volumes": ["data:/data"]}], ids=["stateless", "data"])
 @pytest.mark.parametrize(
     ("fault", "window", "started"),
     [
-        ({}, {}, ["db.1", "new.1"]),
-        (CRASH, {}, ["db.1", "new.1", "db.1"]),
-        ({}, {"window": {"opens": "0 3 1 6 *", "lasts": "1h"}}, ["db.1"]),
+        ({}, {}, ["db~a", "new~a"]),
+        (CRASH, {}, ["db~a", "new~a", "db~a"]),
+        ({}, {"window": {"opens": "0 3 1 6 *", "lasts": "1h"}}, ["db~a"]),
     ],
+    ids=["passes", "fails", "waits"],
 )
-def test_rename_in_an_offline_bundle_follows_its_rollout(
-    world, monkeypatch, fault, window, started
+def test_only_device_of_a_site_renames_alone(
+    world, monkeypatch, is_bundled, data, fault, window, started
 ):
-    assert deploy(world, {"db": STRICT}, {}) == ExitCode.OK
-    deliver_by_bundle(world, monkeypatch, {"new": STRICT | fault}, {"rollout": ROLLOUT | window})
-    assert_one_at_a_time(world.run_for(40), started[-1])
-    names = (each.slot.removeprefix("shop/") for each in world.container_runs)
+    monkeypatch.setattr(runtime, "CONTAINER_STOP_SECONDS", (9.0, 9.0))
+    old = STRICT | {"every": "site"} | data
+    assert deploy(world, {"db": old}, {}) == ExitCode.OK
+    edit = ({"new": old | fault}, {"rollout": ROLLOUT | window})
+    if is_bundled:
+        deliver_by_bundle(world, monkeypatch, *edit)
+    else:
+        deploy(world, *edit, timeout=1)
+    assert_one_at_a_time(world.run_for(90), started[-1])
+    names = [each.slot.removeprefix("shop/") for each in world.container_runs]
     assert [name for name, _ in groupby(names)] == started
+    assert names.count("db~a") == started.count("db~a")
+    assert world.container_runs[0].was_stopped or window
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+@with_and_without_rollout
+def test_only_device_of_a_site_serves_during_a_slow_pull(world, monkeypatch, settings):
+    old = STRICT | {"every": "site"}
+    assert deploy(world, {"db": old}, {}) == ExitCode.OK
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (30.0, 30.0))
+    assert deploy(world, {"new": old | NEW_IMAGE}, settings) == ExitCode.OK
+    assert assert_one_at_a_time(world, "new~a") < 3
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+def test_only_device_of_a_site_rolls_back_a_rename_without_the_hub(world):
+    old = STRICT | {"every": "site"}
+    assert deploy(world, {"db": old}, {}) == ExitCode.OK
+    broken = old | {"env": {"SIM_FAULT": "unhealthy"}}
+    deploy(world, {"new": broken}, {"rollout": ROLLOUT}, timeout=1)
+    assert world.run_for(3).container_runs[-1].slot == "shop/new~a"
+    cut(world, ["n1"], [network.BROKER], 200)
+    assert_one_at_a_time(world.run_for(120), "db~a")
 
 
 def test_replicas_are_listed_while_one_that_became_strict_has_no_device(world):
@@ -312,14 +321,22 @@ def test_successor_that_has_started_moves_without_the_old_site(world):
     assert_one_at_a_time(world, "new.1")
 
 
-def test_rename_onto_the_name_of_another_workload_needs_a_stop(world):
-    other = STRICT | {"command": ["other"]}
-    assert deploy(world, {"db": STRICT, "web": other}, {}) == ExitCode.OK
-    assert deploy(world, {"web": STRICT}, {}) != ExitCode.OK
-    assert [each.is_running for each in world.run_for(20).container_runs] == [True, True]
-    assert run(world, "stop shop/db --yes") == ExitCode.OK
-    assert deploy(world, {"web": STRICT}, {}) == ExitCode.OK
-    assert [each.slot for each in world.container_runs if each.is_running] == ["shop/web.1"]
+@pytest.mark.parametrize(
+    "workloads",
+    [
+        {"web": STRICT},
+        {"store": STRICT, "db": STRICT | {"command": ["third"]}},
+        {"store": SERVICE | NEW_IMAGE},
+    ],
+    ids=["name-of-another", "name-reused", "mode-and-image-changed"],
+)
+def test_rename_that_looks_like_another_edit_stops_the_old_containers_first(world, workloads):
+    assert deploy(world, {"db": STRICT, "web": STRICT | {"command": ["other"]}}, {}) == ExitCode.OK
+    old = list(world.container_runs)
+    assert deploy(world, workloads, {}) == ExitCode.OK
+    new = world.container_runs[len(old) :]
+    assert sorted(each.workload.name for each in new if each.is_running) == sorted(workloads)
+    assert max(each.ended_at for each in old) <= min(each.began_at for each in new)
 
 
 @pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True)
@@ -346,24 +363,3 @@ def test_successor_waits_again_for_a_predecessor_that_has_returned(world):
     deploy(world, new, {}, timeout=20)
     assert_one_at_a_time(world, "db.1")
     assert_one_at_a_time(world.run_for(60), "new.1")
-
-
-@pytest.mark.parametrize(
-    "workloads",
-    [
-        {"store": STRICT | {"command": ["edited"]}, "db": STRICT | {"command": ["other"]}},
-        {"store": SERVICE | {"image": "registry.example/other:1"}},
-    ],
-    ids=["name-reused", "mode-and-image-changed"],
-)
-def test_rename_that_voters_cannot_order_deploys_with_a_warning(world, workloads):
-    assert deploy(world, {"db": STRICT}, {}) == ExitCode.OK
-    Path("shop.toml").write_text(toml.format_manifest({"name": "shop", "workload": workloads}))
-    for command in ("plan shop.toml", "deploy shop.toml --yes"):
-        process = edgectl.Process(world, command, lambda _: None)
-        process.start()
-        process.resume()
-        world.run_for(30)
-        assert process.exit_code == ExitCode.OK
-        lines = process.output.splitlines()
-        assert any(all(word in e for word in ("warning:", "rename", "store")) for e in lines)

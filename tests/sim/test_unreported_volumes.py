@@ -41,7 +41,7 @@ def starts(original, *edits, cut_at=DURING_PULL):
         steps=tuple(sorted((first, cut, *edits), key=lambda each: each.at)),
     )
     with scenario.started(script) as run:
-        run.simulation.run_for(90)
+        run.simulation.run_for(130)
         return [(each.node, each.started_in) for each in run.facts.runs("shop")]
 
 

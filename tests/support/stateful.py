@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import CopyStatus, DataStatus, Replicate
+from edge.model.switches import LayoutStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import volumes
 from edge.trust import Accepted, judge
@@ -104,6 +105,7 @@ class Fleet:
         """Report and decide until nothing changes."""
         for _ in range(5):
             self._report()
+            self._confirm_switches()
             made = decision.compute_scheduling_decision(self.state, NOW)
             self.events += decision_events.scheduling_events(self.state, made)
             own = [decision.sign_document(each, HUB) for each in made.plan.assignments]
@@ -121,6 +123,18 @@ class Fleet:
             self.state.reports[device.id] = received_report(
                 device, volumes=stored, replicas=self.claims[name]
             )
+
+    def _confirm_switches(self):
+        """Make each device that has reported ready for the switches that the hub has announced."""
+        for device, received in self.state.reports.items():
+            assignment = self.state.assignments.get(device)
+            layouts = tuple(
+                LayoutStatus(each.deployment, each.revision, prepared_for=each.revision)
+                for each in (assignment.upcoming if assignment else ())
+            )
+            if layouts != received.report.layouts:
+                report = replace(received.report, layouts=layouts)
+                self.state.reports[device] = replace(received, report=report)
 
     def _create_volumes(self, node, slot):
         asked = moves.find_replica_spec(self.state.ledger.deployments, slot)

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from netmesh.view import MeshView, Peer, PeerState
 from node.desired.site_layouts import Barrier
-from node.failover.barrier import Progress, SiteProgress, awaited_devices
+from node.failover.barrier import SwitchProgress, SiteProgress, awaited_devices
 
 AVAILABLE = Barrier(sources=(1,), previous=1, waiting=("db", "web"), ends_leases=False)
 STRICT = replace(AVAILABLE, ends_leases=True)
@@ -16,14 +16,17 @@ ALL_KINDS = pytest.mark.parametrize(
     [AVAILABLE, STRICT, PINNED, BECOMING_STRICT],
     ids=["available", "strict", "none", "becoming-strict"],
 )
-STOPPING = Progress(1)
-STOPPED = Progress(1, is_stopped=True)
-FINISHED = Progress(1, is_stopped=True, is_finished=True)
+STOPPING = SwitchProgress(1)
+STOPPED = SwitchProgress(1, is_stopped=True)
+FINISHED = SwitchProgress(1, is_stopped=True, is_finished=True)
 BOTH_WAIT = {"db": ["c"], "web": ["c"]}
 
 
 def site(
-    state: PeerState, c: Progress | None = None, b: Progress = STOPPED, fenced_voters: int = 0
+    state: PeerState,
+    c: SwitchProgress | None = None,
+    b: SwitchProgress = STOPPED,
+    fenced_voters: int = 0,
 ) -> SiteProgress:
     """Return a site of three voters, as ``a`` sees it. ``b`` is alive, and ``c`` has ``state``."""
     peers = {
@@ -49,7 +52,7 @@ def test_nothing_waits_once_every_device_has_stopped(barrier: Barrier, state: Pe
 @pytest.mark.parametrize("state", ["alive", "suspect", "unknown"])
 @pytest.mark.parametrize("progress", [None, STOPPING], ids=["not-accepted", "stopping"])
 def test_waits_for_a_device_that_is_not_known_to_be_dead(
-    barrier: Barrier, state: PeerState, progress: Progress | None
+    barrier: Barrier, state: PeerState, progress: SwitchProgress | None
 ) -> None:
     assert awaited_devices(barrier, site(state, progress, fenced_voters=2)) == BOTH_WAIT
 

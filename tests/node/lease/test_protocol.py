@@ -129,7 +129,7 @@ def test_site_plan_does_not_take_away_a_held_lease() -> None:
     held.receive(request(2), "d-a", 10.0)
     held.planned = frozenset()
     assert not denial(held.receive(request(2, number=2), "d-a", 12.0))
-    assert not denial(held.receive(request(2, number=3), "d-a", 50.0)), "after a reboot too"
+    assert denial(held.receive(request(2, number=3), "d-a", 50.0)) == "not-planned"
     assert denial(held.receive(request(3), "d-b", 100.0)) == "not-planned"
     assert denial(held.receive(request(3), "d-a", 100.0)) == "not-planned"
 
