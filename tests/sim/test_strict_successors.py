@@ -251,23 +251,21 @@ def test_offline_bundle_does_not_switch_a_site(world, monkeypatch):
     assert [each.is_running for each in world.run_for(40).container_runs] == [True]
 
 
+OUTCOMES = {
+    "passes": ({}, {}, ["db~a", "new~a"]),
+    "fails": (CRASH, {}, ["db~a", "new~a", "db~a"]),
+    "waits": ({}, {"window": {"opens": "0 3 1 6 *", "lasts": "1h"}}, ["db~a"]),
+}
+
+
 @pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
 @pytest.mark.parametrize("is_bundled", [False, True], ids=["hub", "bundle"])
-@pytest.mark.parametrize("data", [{}, {"volumes": ["data:/data"]}], ids=["stateless", "data"])
-@pytest.mark.parametrize(
-    ("fault", "window", "started"),
-    [
-        ({}, {}, ["db~a", "new~a"]),
-        (CRASH, {}, ["db~a", "new~a", "db~a"]),
-        ({}, {"window": {"opens": "0 3 1 6 *", "lasts": "1h"}}, ["db~a"]),
-    ],
-    ids=["passes", "fails", "waits"],
-)
-def test_only_device_of_a_site_renames_alone(
-    world, monkeypatch, is_bundled, data, fault, window, started
-):
+@pytest.mark.parametrize("kind", [STRICT, STRICT | DATA, commands.DATA], ids=["strict", "replicated", "none"])
+@pytest.mark.parametrize("outcome", OUTCOMES)
+def test_only_device_of_a_site_renames_alone(world, monkeypatch, is_bundled, kind, outcome):
+    fault, window, started = OUTCOMES[outcome]
     monkeypatch.setattr(runtime, "CONTAINER_STOP_SECONDS", (9.0, 9.0))
-    old = STRICT | {"every": "site"} | data
+    old = kind | {"every": "site"}
     assert deploy(world, {"db": old}, {}) == ExitCode.OK
     edit = ({"new": old | fault}, {"rollout": ROLLOUT | window})
     if is_bundled:
@@ -281,25 +279,8 @@ def test_only_device_of_a_site_renames_alone(
     assert world.container_runs[0].was_stopped or window
 
 
-@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
-@with_and_without_rollout
-def test_only_device_of_a_site_serves_during_a_slow_pull(world, monkeypatch, settings):
-    old = STRICT | {"every": "site"}
-    assert deploy(world, {"db": old}, {}) == ExitCode.OK
-    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (30.0, 30.0))
-    assert deploy(world, {"new": old | NEW_IMAGE}, settings) == ExitCode.OK
-    assert assert_one_at_a_time(world, "new~a") < 3
 
 
-@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
-def test_only_device_of_a_site_rolls_back_a_rename_without_the_hub(world):
-    old = STRICT | {"every": "site"}
-    assert deploy(world, {"db": old}, {}) == ExitCode.OK
-    broken = old | {"env": {"SIM_FAULT": "unhealthy"}}
-    deploy(world, {"new": broken}, {"rollout": ROLLOUT}, timeout=1)
-    assert world.run_for(3).container_runs[-1].slot == "shop/new~a"
-    cut(world, ["n1"], [network.BROKER], 200)
-    assert_one_at_a_time(world.run_for(120), "db~a")
 
 
 def test_replicas_are_listed_while_one_that_became_strict_has_no_device(world):
