@@ -27,6 +27,7 @@ EDITS = {
     "split": (GROUP, DB),
     "other-volume": (DB, DB.with_service("pg", "sales").without_service("db")),
 }
+KEEPING_THE_VOLUME = sorted(EDITS.keys() - {"other-volume"})
 
 
 def roll_out(edit, *, healthy_for=3600.0):
@@ -68,12 +69,12 @@ def test_rolled_back_revision_fails_over_with_its_data(edit):
     assert_fails_over(abort(roll_out(EDITS[edit])), EDITS[edit][0])
 
 
-@pytest.mark.parametrize("edit", EDITS)
+@pytest.mark.parametrize("edit", KEEPING_THE_VOLUME)
 def test_workload_fails_over_with_its_data_during_the_rollout(edit):
     assert_fails_over(roll_out(EDITS[edit]))
 
 
-@pytest.mark.parametrize("edit", sorted(EDITS.keys() - {"other-volume"}))
+@pytest.mark.parametrize("edit", KEEPING_THE_VOLUME)
 def test_only_the_new_revision_fails_over_after_the_rollout(edit):
     assert_fails_over(roll_out(EDITS[edit], healthy_for=5.0), EDITS[edit][1])
 

@@ -126,10 +126,10 @@ def test_rollback_to_none_ends_a_second_copy_when_the_split_heals(world, mode, n
 
 
 @pytest.mark.parametrize("side", ["owner", "standbys"])
-def test_rollback_to_none_returns_to_the_only_original_of_a_volume(world, side) -> None:
-    pinned = {"db": NONE | {"volumes": ["data:/data"]}}
+def test_rollback_to_none_leaves_one_copy_of_a_workload_with_a_cache(world, side) -> None:
+    pinned = {"db": NONE | {"volumes": ["data:/data:cache"]}}
     abort_and_heal(world, fail_over_in_a_rollout(world, pinned, "available", side))
-    assert running_nodes(world) == {world.container_runs[0].node}
+    assert len(running_nodes(world)) == 1
 
 
 @pytest.mark.parametrize("is_owner_lost", [False, True])

@@ -1,20 +1,26 @@
-"""A hub that lies cannot open a wave with the reports of devices on which nothing changes."""
+"""A hub that lies cannot open a wave, or make a site run two layouts.
+
+For a wave, it offers the reports of devices on which nothing changes.
+"""
 
 import pytest
 from msgspec.structs import replace
 
 from edge import documents
 from edge.documents import schemas
+from edge.model.switches import Switch
 from edge.rollout.waves import lot
 from edge.tools.ctl.deploy.revisions import rule_canaries
 from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim import fleet as simulated
+from edge.tools.sim.device import runtime
 from edge.tools.sim.simulation import Simulation
 from edge.trust import evidence
+from hub.placement import switches
 from hub.rollouts import state_machine
 from tests.sim import commands
 from tests.sim.combined.manifests import Table
-from tests.sim.commands import run
+from tests.sim.commands import SERVICE, deploy, run
 from tests.sim.inspection_lines import GOOD, finish, fleet, hosts, model, start_deploy
 from tests.sim.sites import app, builds_of, has_refused, newest, open_every_wave
 from tests.support import deploy_keys
@@ -132,3 +138,49 @@ def test_release_needs_readings_only_if_it_changes_the_watched_workload(
     assert not world.hub.submit(documents.sign(revision, deploy_keys.CI))
     places = world.run_for(45).nodes["n2"].daemon.agent.assigned.values()
     assert {each.version for each in places} == {2 if released == "ui" else 1}
+
+
+def strict_on(world: Simulation, node: str) -> Table:
+    assert run(world, f"node label {node} host={node}") == ExitCode.OK
+    return SERVICE | {"failover": "strict", "require": {"host": node}}
+
+
+def falsify_switches(monkeypatch: pytest.MonkeyPatch, **changes: object) -> None:
+    begin = switches._begin
+    monkeypatch.setattr(switches, "_begin", lambda *args: replace(begin(*args), **changes))
+
+
+def started(world: Simulation) -> list[tuple[str, bool]]:
+    return [(each.slot, each.is_running) for each in world.container_runs]
+
+
+def test_assignment_without_a_switch_starts_no_new_layout(world, monkeypatch) -> None:
+    assert deploy(world, {"db": strict_on(world, "n1")}) == ExitCode.OK
+    monkeypatch.setattr(switches.Switches, "by_site", lambda _: {})
+    assert deploy(world, {"store": strict_on(world, "n2")}) == ExitCode.TIMED_OUT
+    assigned = world.nodes["n2"].daemon.agent.ledger.assigned_replicas
+    assert [each.slot for each in assigned] == ["shop/store.1"]
+    assert [slot for slot, _ in started(world)] == ["shop/db.1"]
+
+
+@pytest.mark.parametrize(
+    "settings", [{}, {"rollout": commands.ROLLOUT}], ids=["default", "rollout"]
+)
+def test_switch_to_an_older_revision_needs_a_failure(world, monkeypatch, settings) -> None:
+    assert deploy(world, {"db": strict_on(world, "n1")}) == ExitCode.OK
+    assert deploy(world, {"store": strict_on(world, "n2")}, **settings) == ExitCode.OK
+    back = Switch(deployment="shop", number=2, revision=1, newest=2, sources=(2,))
+    monkeypatch.setattr(switches.Switches, "by_site", lambda _: {"a": (back,)})
+    strict_on(world, "n3")  # makes the hub sign a new plan
+    assert world.run_for(30).nodes["n2"].daemon.agent.ledger.plan.switches == (back,)
+    assert started(world) == [("shop/db.1", False), ("shop/store.1", True)]
+
+
+@pytest.mark.parametrize("mode", ["strict", "available", "none"])
+def test_switch_without_sources_still_stops_the_old_layout_first(world, monkeypatch, mode) -> None:
+    assert deploy(world, {"db": strict_on(world, "n1") | {"failover": mode}}) == ExitCode.OK
+    falsify_switches(monkeypatch, sources=(), owners=())
+    monkeypatch.setattr(runtime, "CONTAINER_STOP_SECONDS", (9.0, 9.0))
+    assert deploy(world, {"store": strict_on(world, "n2")}) == ExitCode.OK
+    old, new = world.container_runs
+    assert old.ended_at <= new.began_at

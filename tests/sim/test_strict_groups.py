@@ -46,16 +46,27 @@ def test_adding_and_removing_a_member_restarts_no_other(world, settings) -> None
     assert running(world.run_for(15)) == before
 
 
-def test_removed_member_keeps_its_lease_in_a_paused_rollout(world) -> None:
+def test_remaining_members_keep_their_leases_in_a_paused_rollout(world) -> None:
     assert deploy(world, GROUP | {"cache": STRICT}, together=True) == ExitCode.OK
     before = running(world)
     rollout = ROLLOUT | {"on_failure": "pause"}
-    # A new strict service would count as a rename, and stop the removed one.
     job = CRASH | {"image": SERVICE["image"], "failover": "strict", "run": {"retries": 0}}
     code = deploy(world, GROUP | {"worker": job}, together=True, rollout=rollout)
     assert code == ExitCode.ROLLOUT_FAILED
     world.run_for(20)
-    assert all(each.is_running for each in before)
+    assert {each.workload.name for each in before if each.is_running} == GROUP.keys()
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+def test_member_that_one_device_removes_keeps_its_lease_until_its_window(world) -> None:
+    group = {name: each | {"every": "site"} for name, each in GROUP.items()}
+    cache = STRICT | {"every": "site"}
+    assert deploy(world, group | {"cache": cache}, together=True) == ExitCode.OK
+    before = running(world)
+    updated = {name: each | {"command": ["new"]} for name, each in group.items()}
+    window = {"window": {"opens": "0 3 1 6 *", "lasts": "1h"}}
+    deploy(world, updated, together=True, rollout=ROLLOUT | window)
+    assert running(world.run_for(30)) == before
 
 
 def test_denial_of_any_member_raises_the_term(world) -> None:

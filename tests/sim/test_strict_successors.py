@@ -243,6 +243,7 @@ def deliver_by_bundle(world, monkeypatch, workloads, settings) -> None:
         daemon.agent.rollouts.is_catching_up = False  # the simulator has no bundle service
         daemon.agent.recompute_desired_state()
         daemon.wakeup.site.set()
+        daemon.wakeup.request_replan()
 
 
 def test_offline_bundle_does_not_switch_a_site(world, monkeypatch):
@@ -260,7 +261,9 @@ OUTCOMES = {
 
 @pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
 @pytest.mark.parametrize("is_bundled", [False, True], ids=["hub", "bundle"])
-@pytest.mark.parametrize("kind", [STRICT, STRICT | DATA, commands.DATA], ids=["strict", "replicated", "none"])
+@pytest.mark.parametrize(
+    "kind", [STRICT, STRICT | DATA, commands.DATA], ids=["strict", "replicated", "none"]
+)
 @pytest.mark.parametrize("outcome", OUTCOMES)
 def test_only_device_of_a_site_renames_alone(world, monkeypatch, is_bundled, kind, outcome):
     fault, window, started = OUTCOMES[outcome]
@@ -277,10 +280,6 @@ def test_only_device_of_a_site_renames_alone(world, monkeypatch, is_bundled, kin
     assert [name for name, _ in groupby(names)] == started
     assert names.count("db~a") == started.count("db~a")
     assert world.container_runs[0].was_stopped or window
-
-
-
-
 
 
 def test_replicas_are_listed_while_one_that_became_strict_has_no_device(world):

@@ -21,7 +21,6 @@ PINNED = PROGRAM | {"failover": "none"}
 CANARY = {"rollout": {"strategy": "canary", "healthy_for": "3s"}}
 ELSEWHERE = {"require": {"role": "front"}}
 DURING_PULL = 4.03
-BEFORE_DEPLOY = 3.9
 
 
 def deploy(at, name, workload, **settings):
@@ -29,10 +28,10 @@ def deploy(at, name, workload, **settings):
     return Command(at=at, line="deploy shop.toml --yes --timeout 60s", manifest=manifest)
 
 
-def starts(original, *edits, cut_at=DURING_PULL):
-    """Return the devices and revisions of all starts, if n1 loses its uplink at ``cut_at``."""
+def starts(original, *edits):
+    """Return the devices and revisions of all starts, if n1 loses its uplink during its pull."""
     pairs = (("broker", "n1"), ("n1", "broker"))
-    cut = Fault(at=cut_at, kind="cut", seconds=60, pairs=pairs)
+    cut = Fault(at=DURING_PULL, kind="cut", seconds=60, pairs=pairs)
     first = deploy(4.0, "db", original | {"require": {"role": "back"}})
     script = Script(
         seed=1,
@@ -41,7 +40,7 @@ def starts(original, *edits, cut_at=DURING_PULL):
         steps=tuple(sorted((first, cut, *edits), key=lambda each: each.at)),
     )
     with scenario.started(script) as run:
-        run.simulation.run_for(130)
+        run.simulation.run_for(90)
         return [(each.node, each.started_in) for each in run.facts.runs("shop")]
 
 
@@ -61,8 +60,3 @@ def test_second_rename_waits_too():
 
 def test_successor_at_another_site_does_not_start_empty():
     assert starts(REPLICATED, deploy(40.0, "store", REPLICATED | ELSEWHERE)) == [("n1", 1)]
-
-
-def test_successor_at_another_site_starts_if_the_volume_was_never_created():
-    rename = deploy(40.0, "store", REPLICATED | ELSEWHERE)
-    assert starts(REPLICATED, rename, cut_at=BEFORE_DEPLOY) == [("n2", 2)]

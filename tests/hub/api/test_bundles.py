@@ -363,19 +363,19 @@ async def test_bad_requests_change_nothing(fleet: Fleet) -> None:
 @pytest.mark.parametrize("is_back", [True, False])
 async def test_replica_returns_to_a_canary_that_lost_it_by_failover(fleet: Fleet, is_back: bool):
     """Only if the canary has reported since; otherwise the replica is tested where it is."""
-    web, state = (builders.workload(failover="available"),), fleet.writer.state
+    web, state = (builders.workload("app", failover="available"),), fleet.writer.state
     for device in DEVICES:
         fleet.connect(device, 0)
     await fleet.submit(version(2, workloads=web))
     await fleet.settle()
     canary, other, _ = sorted(DEVICES, key=lambda e: not state.assignments[e.id].replicas)
-    fleet.connect(canary, 0, replicas=(builders.status("web/web.1", 2),))
+    fleet.connect(canary, 0, replicas=(builders.status("web/app.1", 2),))
     await fleet.settle(60)
     fleet.disconnect()
     limits = Rollout(strategy="canary", waves=(Wave(nodes=(canary.name,)), Wave(share=10_000)))
     await fleet.submit(version(3, fallback=2, workloads=web, rollout=limits))
     await fleet.export()
-    taken_over = builders.status("web/web.1", 2, term=2)
+    taken_over = builders.status("web/app.1", 2, term=2)
     await fleet.import_report(fleet.signed_report(other, 0, replicas=(taken_over,)))
     if is_back:
         await fleet.import_report(fleet.signed_report(canary, 0))

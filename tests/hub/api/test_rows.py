@@ -355,6 +355,7 @@ def test_no_promotion_is_advised_while_devices_reconnect_to_a_restarted_hub(offl
 def test_a_replica_without_a_device_also_waits_for_reconnecting_devices() -> None:
     site = Site()
     site.lose("n1", "n3")
+    site.delete()
     site.deploy(replicated("redis"))
     assert not site.row(REDIS).node
     assert PROMOTE in site.row(REDIS).reason

@@ -43,19 +43,18 @@ def test_a_former_original_that_missed_the_takeover_is_not_used():
     assert "outdated" in site.row(DB).reason
 
 
-def test_a_rename_during_an_outage_does_not_block_the_failover():
-    site = Site(failover="available")
-    site.has("n2", "copy", hold="outdated", sync=9)
-    site.lose("n1")
-    site.deploy(replicated("redis", failover="available"))
-    assert (site.row(REDIS).node, site.row(REDIS).term) == ("n3", 2)
-
-
-def test_a_rollout_does_not_keep_the_old_name_on_the_lost_device():
+@pytest.mark.parametrize("rollout", [{}, {"fallback": 1, "rollout": ROLLING}])
+def test_a_rename_during_an_outage_does_not_block_the_failover(rollout):
     site = Site(failover="available")
     site.lose("n1")
-    site.deploy(replicated("redis", failover="available"), fallback=1, rollout=ROLLING)
-    assert (site.where(DB), site.where(REDIS)) == ([], ["n3"])
+    site.deploy(replicated("redis", failover="available"), **rollout)
+    site.claims["n3"] = (builders.status(DB, 1, term=2),)
+    site.has("n3", "primary", generation=2)
+    assert "n3" in site.where(DB)
+    assert site.where(REDIS) == []
+    site.revoke("n1")
+    assert "n3" not in site.where(DB)
+    assert site.where(REDIS) == ["n3"]
 
 
 @pytest.mark.parametrize("name", ["db", "redis"])
@@ -95,6 +94,7 @@ def test_a_new_volume_name_is_new_data():
     site = Site()
     site.lose("n1")
     site.deploy(replicated("redis", volumes=OTHER))
+    site.revoke("n1")
     assert site.row(REDIS).term == 1
 
 
@@ -123,8 +123,8 @@ def test_joined_originals_wait_only_for_an_offline_device(offline):
     site.has("n2", "primary", "other", REDIS)
     site.lose(*offline)
     site.deploy(replicated(), second, together=True)
-    assert {each.waits_for for each in site.state.placement.unplaced} == set(offline)
-    assert site.where(DB) == site.where(REDIS) == ([] if offline else ["n1"])
+    assert site.where(DB) == ["n1"]
+    assert site.where(REDIS) == (["n2"] if offline else ["n1"])
 
 
 def test_a_revoked_device_is_named_and_doctor_advises_promotion():

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from netmesh.view import MeshView, Peer, PeerState
 from node.desired.site_layouts import Barrier
-from node.failover.barrier import SwitchProgress, SiteProgress, awaited_devices
+from node.failover.barrier import SiteProgress, SwitchProgress, awaited_devices
 
 AVAILABLE = Barrier(sources=(1,), previous=1, waiting=("db", "web"), ends_leases=False)
 STRICT = replace(AVAILABLE, ends_leases=True)

@@ -21,7 +21,9 @@ def test_container_with_data_stays_on_podmans_network(paths, is_recreated):
     agent = SimpleNamespace(
         observed=ObservedState(containers=(container,)),
         replicas=lambda: (replica,),
-        ledger=SimpleNamespace(deployments={"web": SimpleNamespace(workloads=[replica.workload])}),
+        ledger=SimpleNamespace(
+            site_revisions={"web": SimpleNamespace(workloads=[replica.workload])}
+        ),
         problems=DeviceProblems(),
         on_wrong_network=frozenset(),
         emit_event=lambda *_: None,
