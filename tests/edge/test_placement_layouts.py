@@ -49,6 +49,7 @@ NO_SWITCH = {
     "stateless-addition": (shop(db=STRICT), shop(db=STRICT, web=AVAILABLE)),
     "volume-without-failover": edited(NONE, NONE | DATA),
     "addition-without-failover": (shop(web=AVAILABLE), shop(web=AVAILABLE, db=NONE | DATA)),
+    "backup": edited(NONE | DATA, NONE | DATA | {"backup": builders.backup()}),
     "per-device-rename": renamed(PER_DEVICE | DATA),
     "per-device-volume": edited(PER_DEVICE, PER_DEVICE | DATA),
 }
@@ -107,6 +108,7 @@ def test_per_site_edit_switches_each_site_of_several_devices(edit: str, directio
 
 def test_per_device_workload_with_a_leader_needs_a_switch() -> None:
     assert layouts.needs_switch(*renamed(LEADER))
+    assert layouts.needs_switch(*edited(PER_DEVICE | DATA, LEADER))
 
 
 def test_switch_stops_the_changed_and_the_updated_workloads_only() -> None:

@@ -146,7 +146,7 @@ def strict_on(world: Simulation, node: str) -> Table:
 
 
 def falsify_switches(monkeypatch: pytest.MonkeyPatch, **changes: object) -> None:
-    begin = switches._begin
+    begin = switches._begin  # noqa: SLF001
     monkeypatch.setattr(switches, "_begin", lambda *args: replace(begin(*args), **changes))
 
 

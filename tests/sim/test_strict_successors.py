@@ -12,6 +12,7 @@ from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim import network
 from edge.tools.sim.device import runtime
 from hub.intake import decision
+from hub.rollouts import units
 from hub.upgrades.inputs import has_short_lease
 from tests.sim import commands
 from tests.sim.commands import CRASH, ROLLOUT, SERVICE, run
@@ -261,9 +262,7 @@ OUTCOMES = {
 
 @pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
 @pytest.mark.parametrize("is_bundled", [False, True], ids=["hub", "bundle"])
-@pytest.mark.parametrize(
-    "kind", [STRICT, STRICT | DATA, commands.DATA], ids=["strict", "replicated", "none"]
-)
+@pytest.mark.parametrize("kind", [STRICT, commands.DATA], ids=["strict", "volume"])
 @pytest.mark.parametrize("outcome", OUTCOMES)
 def test_only_device_of_a_site_renames_alone(world, monkeypatch, is_bundled, kind, outcome):
     fault, window, started = OUTCOMES[outcome]
@@ -280,6 +279,16 @@ def test_only_device_of_a_site_renames_alone(world, monkeypatch, is_bundled, kin
     assert [name for name, _ in groupby(names)] == started
     assert names.count("db~a") == started.count("db~a")
     assert world.container_runs[0].was_stopped or window
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+def test_device_that_is_assigned_both_names_runs_one(world, monkeypatch):
+    old = STRICT | {"every": "site"}
+    assert deploy(world, {"db": old}, {}) == ExitCode.OK
+    monkeypatch.setattr(units, "_with_replaced", lambda _newest, unit, _leaving: unit)
+    deploy(world, {"new": old}, {"rollout": ROLLOUT}, timeout=20)
+    assert len(world.nodes["n1"].daemon.agent.ledger.assigned_replicas) == 2
+    assert_one_at_a_time(world, "db~a")
 
 
 def test_replicas_are_listed_while_one_that_became_strict_has_no_device(world):

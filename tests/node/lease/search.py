@@ -257,7 +257,7 @@ class Search:
                 messages = request_lease(manager, now)
                 manager.restart_grace = 0.0
             case "fence":
-                manager.is_fenced |= barrier._may_fence("shop", SWITCH, now)
+                manager.is_fenced |= barrier._may_fence("shop", SWITCH, now)  # noqa: SLF001
                 messages = []
             case "release":
                 messages = manager.step({}, frozenset(), now)

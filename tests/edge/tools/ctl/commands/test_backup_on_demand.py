@@ -171,7 +171,7 @@ def test_an_unchanged_revision_tests_a_new_login(site, monkeypatch, secret, is_t
         running=site.revision,
         is_compose=True,
         changed_secrets=(),
-        plan=SimpleNamespace(is_new_version=False),
+        plan=SimpleNamespace(is_new_version=False, switched_workloads=frozenset()),
         secret_changes=SecretChanges(documents=[a.secret(f"shop/{secret}", DEVICES["n1"])]),
     )
     with open_fleet() as fleet:
