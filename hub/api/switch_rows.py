@@ -1,35 +1,42 @@
 """Lists the sites that wait for a layout switch, or are in the middle of one."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from edge.api.deployments import SwitchRow
-from edge.model.switches import BLOCKED, OFFLINE, SWITCHING, Switch
+from edge.model.switches import BLOCKED, OFFLINE, SWITCHING, TURN, Switch
 from edge.names import NodeName
 from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
+from hub.placement.moves import SiteKey
 from hub.placement.switch_gate import SiteWait
 from hub.placement.switches import Switches, has_finished, has_stopped
+
+SITE_OFFLINE = SiteWait(OFFLINE, "waits until its devices are back")
 
 
 def switch_rows(
     switches: Switches, statuses: Mapping[NodeName, DeviceStatus], name: str
 ) -> tuple[SwitchRow, ...]:
     """Return the sites that do not have the layout of a deployment's scheduled revision yet."""
-    waits = dict(_barriers(switches, statuses.values(), name)) if switches.listed else {}
-    waits.update((site, wait) for (other, site), wait in switches.waits.items() if other == name)
-    return tuple(SwitchRow(site=k, code=e.code, reason=e.reason) for k, e in sorted(waits.items()))
-
-
-def _barriers(
-    switches: Switches, devices: Iterable[DeviceStatus], name: str
-) -> Iterator[tuple[str, SiteWait]]:
+    sites = sorted({site for other, site in (*switches.waits, *switches.listed) if other == name})
+    if not sites:
+        return ()
     members: dict[str, list[DeviceStatus]] = {}
-    for device in devices:
-        if (name, device.site) in switches.listed and device.is_approved and not device.is_revoked:
+    for device in statuses.values():
+        if device.is_approved and not device.is_revoked and device.latest:
             members.setdefault(device.site, []).append(device)
-    for site, own in members.items():
-        if wait := _barrier_wait(switches.listed[name, site], [e for e in own if e.latest]):
-            yield site, wait
+    waits = ((site, _find_wait(switches, (name, site), members.get(site, ()))) for site in sites)
+    return tuple(SwitchRow(site=site, code=e.code, reason=e.reason) for site, e in waits if e)
+
+
+def _find_wait(
+    switches: Switches, key: SiteKey, devices: Sequence[DeviceStatus]
+) -> SiteWait | None:
+    wait = switches.waits.get(key)
+    if wait is None:
+        return _barrier_wait(switches.listed[key], devices)
+    is_offline = not any(each.is_working for each in devices)  # a rollout does not reach it
+    return SITE_OFFLINE if wait.code == TURN and is_offline else wait
 
 
 def _barrier_wait(switch: Switch, devices: Sequence[DeviceStatus]) -> SiteWait | None:
@@ -38,7 +45,7 @@ def _barrier_wait(switch: Switch, devices: Sequence[DeviceStatus]) -> SiteWait |
     unfinished = [each for each in devices if not has_finished(each, switch)]
     if not any(each.is_working for each in unfinished):
         is_unstarted = bool(devices) and len(unfinished) == len(devices)
-        return SiteWait(OFFLINE, "waits until its devices are back") if is_unstarted else None
+        return SITE_OFFLINE if is_unstarted else None
     if running and not any(each.is_working for each in running):
         names = join_truncated(each.name for each in running)
         return SiteWait(BLOCKED, f"cannot start its new replicas until {names} is back, or revoked")

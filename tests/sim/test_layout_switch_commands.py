@@ -169,6 +169,7 @@ def test_abort_after_a_switch_ends_with_the_old_layout(world) -> None:
     assert running(world).keys() == {"shop/store~a"}
     assert run(world, "rollout abort shop --yes") == ExitCode.OK
     assert run(world, "rollout watch shop") == ExitCode.ROLLOUT_FAILED
+    assert not output_json(world, "rollout status shop")["switches"]
     assert running(world).keys() == {"shop/db~a"}
 
 
@@ -253,11 +254,13 @@ def test_site_that_has_waited_for_an_hour_is_drained_and_replaces_a_device(world
     assert {each.version for each in world.container_runs if each.is_running} == {2}
 
 
-def test_bundle_export_refuses_a_switch_and_changes_nothing(world) -> None:
+@pytest.mark.parametrize("edited", [{"store": DB}, {"db": DB, "pay": WEB | {"failover": "strict"}}])
+def test_bundle_export_refuses_a_switch_and_changes_nothing(world, edited) -> None:
     assert deploy(world, {"db": DB}) == ExitCode.OK
     for node in world.run_for(20).nodes.values():
         node.cut_power()
-    assert deploy(world.run_for(90), {"store": DB}, "--allow-unplaced") == ExitCode.TIMED_OUT
+    assert deploy(world.run_for(90), edited, "--allow-unplaced") == ExitCode.TIMED_OUT
+    assert "site a" in last_error(world)
     assignments = dict(world.hub.state.assignments)
     assert run(world, "bundle export --site a drive") != ExitCode.OK
     assert "rollout undo" in last_output(world)

@@ -18,6 +18,7 @@ import msgspec
 
 from edge.documents import Deployment
 from edge.model.conditions import UNVERIFIED_HARDWARE, UNVERIFIED_STOPPED
+from edge.model.switches import SWITCHING
 from edge.names import replica_of, workload_of
 from edge.status.rollout_status import (
     ROLLED_BACK_PHASES,
@@ -108,7 +109,8 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
         waiting = _outdated_offline_devices(rollout)
         done = RolloutDone(waiting=waiting, remark=rollout.reason)
         return done if rollout.phase == "done" else RolloutReadyToPromote(waiting=waiting)
-    if rollout.phase in ROLLED_BACK_PHASES:
+    is_switching = any(each.code == SWITCHING for each in rollout.switches)
+    if rollout.phase in ROLLED_BACK_PHASES and not (is_switching and rollout.fallback):
         return RolloutFailed(problem=_failure_message(rollout))
     return RolloutInProgress()
 

@@ -337,7 +337,8 @@ class Update(RevisionStep, kw_only=True):
     def default_timeout(self) -> float:
         """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
         view = self.view
-        is_done = view and (view.phase in outcome.FINISHED_PHASES or _awaits_only_operator(view))
+        ended = outcome.FINISHED_PHASES | rollout_status.ROLLED_BACK_PHASES
+        is_done = view and (view.phase in ended or _awaits_only_operator(view))
         stages = 2 if self.deployment.has_default_rollout else 1  # the first device, then the rest
         timeout = stages * self._start_timeout(self._started)
         return math.inf if self.is_staged and not is_done else timeout
