@@ -18,7 +18,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model.switches import LayoutStatus
-from edge.names import Counter, Slot, deployment_of, workload_of
+from edge.names import Counter, deployment_of, workload_of
 from edge.placement.quorum import quorum_size
 from edge.util import decoding
 from edge.util.text_utils import join_truncated
@@ -89,6 +89,7 @@ class SwitchBarrier(Struct):
     def __post_init__(self) -> None:
         self.leasing.voter.is_outdated = self._is_outdated
         self.leasing.site_revision = self._site_revision
+        self.leasing.is_stopping = self._is_stopping
 
     def step(self, view: MeshView, sick: Container[str], now: float) -> bool:
         """Advance every switch; return whether anything has changed for the replicas or the hub."""
@@ -110,7 +111,6 @@ class SwitchBarrier(Struct):
                     barrier = replace(barrier, owners=listed[name].owners)
                 own = {d: e for d, e in heard.get(name, {}).items() if e.number == record.number}
                 self._advance(name, barrier, self._site_progress(view, sick, own), now)
-        self.leasing.stopping = frozenset(filter(self._is_stopping, self.leasing.holders))
         self._publish(listed, heard)
         agent.layout_statuses = self._statuses()
         is_active = agent.preparations() or layouts.waiting_workloads()
@@ -172,9 +172,11 @@ class SwitchBarrier(Struct):
         barrier = record.barrier
         return barrier.previous if barrier and not barrier.is_stopped else record.revision
 
-    def _is_stopping(self, slot: Slot) -> bool:
+    def _is_stopping(self, slot: str) -> bool:
         record = self.agent.layouts.records.get(deployment_of(slot))
-        return bool(record and record.barrier and not record.barrier.is_stopped)
+        if record is None or record.barrier is None:
+            return False
+        return workload_of(slot) in record.changed and not record.barrier.is_stopped
 
     def _publish(
         self, listed: Container[str], heard: Mapping[str, Mapping[str, SwitchProgress]]

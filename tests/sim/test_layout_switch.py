@@ -5,7 +5,10 @@ from copy import copy
 import pytest
 from msgspec.structs import replace
 
+from edge.placement import layouts
 from edge.tools.sim.device.runtime import ContainerRun
+from node.desired.site_layouts import SiteLayouts
+from node.failover import barrier
 from tests.sim.combined import scenario, script, switches
 from tests.sim.combined.facts import Facts
 from tests.sim.combined.succession import is_same_replica
@@ -73,3 +76,31 @@ def test_oracle_notices_a_device_that_returns_to_the_old_layout() -> None:
     facts.simulation.container_runs.append(again)
     (violation,) = switches.find_violations(facts)
     assert "after the layout of revision 2" in violation
+
+
+def site_runs_two_layouts(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(layouts, "needs_switch", lambda *_, **__: False)
+
+
+def new_starts_before_old_has_stopped(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(barrier, "awaited_devices", lambda *_: {})
+
+
+def device_rolls_back_without_a_switch(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(SiteLayouts, "is_at_layout", lambda *_, **__: True)
+    patch.setattr(SiteLayouts, "adapt_replicas", lambda _, places: dict(places))
+
+
+@pytest.mark.parametrize(
+    ("mutate", "name"),
+    [
+        (site_runs_two_layouts, "two-rename-and-reuse"),
+        (new_starts_before_old_has_stopped, "strict-replica-leaves-for-a-new-group"),
+        (device_rolls_back_without_a_switch, "rollback-unmounts-replicated-volume"),
+    ],
+)
+def test_oracle_notices_a_broken_invariant(monkeypatch, mutate, name: str) -> None:
+    """`test_stored_script_passes` plays the same scripts without the mutation."""
+    mutate(monkeypatch)
+    problems = scenario.play(replace(script.load_stored(name), expect=())).problems
+    assert any(each.startswith(("two layouts", "two copies")) for each in problems), problems
