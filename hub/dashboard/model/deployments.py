@@ -9,6 +9,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.util.text_utils import join_truncated, pluralise
 from hub.api.rollout_rows import RolloutSnapshot
+from hub.api.switch_rows import switch_rows
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.rollouts.manager import RolloutState
@@ -57,16 +58,19 @@ def summarise_deployments(
     for replica in replicas:
         owned[replica.row.deployment].append(replica)
     return tuple(
-        _summarise(document, owned[name], snapshot.find_rollout(document))
+        _summarise(document, owned[name], snapshot)
         for name, document in sorted(snapshot.fleet.ledger.deployments.items())
     )
 
 
 def _summarise(
-    newest: Deployment, replicas: list[ReplicaSummary], rollout: RolloutState | None
+    newest: Deployment, replicas: list[ReplicaSummary], snapshot: RolloutSnapshot
 ) -> DeploymentSummary:
+    rollout = snapshot.find_rollout(newest)
     badges = count_badges(each.badge for each in replicas)
     badge, state = _rollout_state(newest, replicas, rollout)
+    if badge == "ok" and switch_rows(snapshot.fleet.switches, snapshot.fleet.statuses, newest.name):
+        badge, state = "busy", "updating"
     failover_modes = (
         "leader election" if each.leader else FAILOVER_LABELS[each.failover]
         for each in newest.workloads

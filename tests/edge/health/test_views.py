@@ -256,6 +256,12 @@ def test_the_views_name_the_holder_of_a_floating_address():
     assert "192.168.1.250 is on n2" in str(router.render_page("/sites/home", "", taken, NOW))
 
 
+def test_the_dashboard_names_the_site_that_waits_for_its_switch():
+    taken = snapshot.take_snapshot(switching("busy"), snapshot.DashboardExtras(), NOW)
+    assert [each.badge for each in taken.deployments] == ["busy"]
+    assert "site home waits" in str(router.render_page("/deployments/web", "", taken, NOW))
+
+
 def test_the_headline_is_not_healthy_without_the_broker():
     taken = snapshot.take_snapshot(without_broker(), snapshot.DashboardExtras(), NOW)
     assert headline.fleet_headline(taken).tab == "stale"
