@@ -34,7 +34,10 @@ class DeploymentRow(Struct, frozen=True, kw_only=True):
     version: Counter
     workloads: tuple[str, ...] = ()
     expected: Annotated[Counter, doc("replicas assigned to a device")] = 0
-    healthy: Annotated[Counter, doc("number of replicas that are healthy at this revision")] = 0
+    healthy: Annotated[
+        Counter,
+        doc("number of replicas that are healthy at this revision, or at that of their hold"),
+    ] = 0
     unplaced: Annotated[Counter, doc("unschedulable replicas")] = 0
 
 
@@ -106,6 +109,9 @@ class Status(Struct, frozen=True, kw_only=True):
     unplaced: tuple[UnplacedRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
     failures: Annotated[tuple[FailureRow, ...], doc("failing replicas of the newest revision")] = ()
+    held_sites: Annotated[
+        dict[str, Counter], doc("site → the revision on which `edgectl rollout hold` keeps it")
+    ] = {}
     has_conditions: HasConditionsFlag = False
     switches: Annotated[tuple[SwitchRow, ...], doc("sites that lack the revision's layout")] = ()
 

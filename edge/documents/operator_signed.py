@@ -139,7 +139,7 @@ class Deployment(Document, frozen=True, tag="deployment"):
 
     @property
     def held_sites(self) -> dict[str, int]:
-        """Return the revision on which each held site is kept, sorted by site."""
+        """Return the holds that `edgectl` 0.6.0 stored in the revision: site → revision."""
         programs = (program for each in self.workloads for program in each.held)
         return dict(sorted(item for each in programs for item in each.sites.items()))
 
@@ -367,6 +367,8 @@ class SiteStop(SettingsDocument, frozen=True, tag="stop"):
     workloads: Annotated[tuple[Short, ...], Meta(max_length=256)] = ()
     """Names, or `ALL_WORKLOADS`; empty after a start."""
     scope: Short = ""
+    held_at: Annotated[Counter, Since(15, called="rollout hold")] = 0
+    """The revision on which `edgectl rollout hold` keeps the site, or 0."""
 
     @property
     def stream(self) -> str:

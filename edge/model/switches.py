@@ -12,6 +12,7 @@ SWITCHES_MAX = 256
 SOURCES_MAX = 64
 
 # What a site waits for before its switch, besides `conditions.DELAY_HOLDS`.
+HELD = "held"
 OFFLINE = "offline"
 OUTDATED = "outdated"
 PREPARING = "preparing"

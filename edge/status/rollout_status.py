@@ -22,6 +22,7 @@ ROLLBACK_PHASES = ROLLED_BACK_PHASES | {"going-back"}
 REPAIR_ADVICE = "bring the device back, or switch it off and run `edgectl node revoke`"
 SWITCH_REMEDIES = {
     switches.OFFLINE: f"{REPAIR_ADVICE}; `edgectl deploy --now` switches without it",
+    switches.HELD: "end the hold with `edgectl rollout hold --off`",
     switches.OUTDATED: "upgrade the device with `edgectl upgrade`, and let its trial end",
     switches.BLOCKED: REPAIR_ADVICE,
 }

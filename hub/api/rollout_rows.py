@@ -157,7 +157,9 @@ def _replica_progress(
 ) -> tuple[RolloutReplica, ...]:
     """Return the rollout progress of each of a deployment's replicas, as last reported."""
     stops = snapshot.fleet.ledger.stops.get(newest.name, {})
-    spec = RolloutSpec(newest=newest, rollout=newest.rollout or ALL_AT_ONCE_ROLLOUT, stops=stops)
+    holds = snapshot.fleet.ledger.holds.get(newest.name, {})
+    rollout = newest.rollout or ALL_AT_ONCE_ROLLOUT
+    spec = RolloutSpec(newest=newest, rollout=rollout, stops=stops, holds=holds)
     if progress is not None:
         spec = progress.spec
         places = {Slot(u.slot): NodeName(u.node) for u in progress.scope.units}

@@ -237,5 +237,5 @@ def identity_document_names(ledger: Ledger, plan: Plan) -> Iterable[str]:
 
 def _is_end(document: Document) -> bool:
     if isinstance(document, SiteStop):
-        return not document.workloads
+        return not (document.workloads or document.held_at)
     return isinstance(document, Tombstone)

@@ -88,6 +88,10 @@ class RevisionHistory:
         document = revision.document if revision else None
         return document if isinstance(document, Deployment) else None
 
+    def newest(self, name: str) -> Deployment | None:
+        """Return a deployment's newest revision; None if that is a deletion."""
+        return self.deployment(name, max(self.by_deployment.get(name, ()), default=0))
+
     def find_spec(self, name: str, version: int, slot: str) -> tuple[Deployment, Workload] | None:
         """Return a replica's deployment and workload in exactly this revision.
 

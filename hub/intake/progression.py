@@ -1,7 +1,7 @@
 """Advances the rollouts and the sites' layout switches, within one scheduling decision.
 
-The rollouts see the fleet as if every site had the newest layout. If a site still waits for its
-switch afterwards, the scheduler runs again with that site's own revision.
+The rollouts see the fleet as if every site that is not held had the newest layout. If a site still
+waits for its switch afterwards, the scheduler runs again with that site's own revision.
 """
 
 from collections.abc import Mapping
@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.documents import Deployment
 from edge.names import Slot
 from hub.intake.scheduling import Schedule, SchedulingSnapshot, run_scheduler
 from hub.placement import (
@@ -16,7 +17,7 @@ from hub.placement import (
     switch_gate,
     switches,
 )
-from hub.placement.moves import DeploymentsToSchedule, SiteKey
+from hub.placement.moves import ANY_SITE, DeploymentsToSchedule, SiteKey
 from hub.placement.switch_gate import GateInput
 from hub.placement.switches import Switches
 from hub.rollouts import (
@@ -77,16 +78,21 @@ def advance_rollouts(
 def _prospect(
     state: HubState, snapshot: SchedulingSnapshot, targets: DeploymentsToSchedule, now: float
 ) -> AdvancedRollouts:
-    """Schedule ``targets`` at every site, and find what keeps the lagging sites from them."""
-    lagging = site_revisions.find_lagging(targets.deployments, snapshot.sites, state.cache.history)
+    """Schedule ``targets`` wherever no hold applies, and find what the lagging sites wait for."""
+    held = snapshot.held
+    history = state.cache.history
+    lagging = site_revisions.find_lagging(targets.deployments, held, snapshot.sites, history)
+    if held:
+        targets = _with_site_revisions(targets, held, snapshot)
     schedule = run_scheduler(state, snapshot, targets, lagging, now)
     scheduled = targets.deployments.items()
     gate = GateInput(
         targets=targets.deployments,
+        held=held,
         lagging=lagging,
         sites=snapshot.sites,
         statuses=snapshot.statuses,
-        history=state.cache.history,
+        history=history,
         last=state.assignments,
         placed=replace(schedule.placed, places=schedule.desired.places),
         emergencies={name for name, e in scheduled if state.ledger.is_emergency(name, e.version)},
@@ -95,6 +101,16 @@ def _prospect(
     return AdvancedRollouts(
         schedule=schedule, gate=gate, waits=waits, states={}, records=state.rollout_records
     )
+
+
+def _with_site_revisions(
+    targets: DeploymentsToSchedule, own: Mapping[SiteKey, Deployment], snapshot: SchedulingSnapshot
+) -> DeploymentsToSchedule:
+    revisions = site_revisions.by_site(
+        targets.deployments, own, snapshot.statuses, snapshot.last_nodes
+    )
+    rolling = targets.rolling.union(name for name, _ in own)
+    return replace(targets, deployments=revisions, rolling=rolling)
 
 
 def switch_sites(
@@ -106,15 +122,12 @@ def switch_sites(
     newest = {name: each.version for name, each in state.ledger.deployments.items()}
     switching = switches.decide(gate, rollouts.waits, turns, newest)
     schedule = rollouts.schedule
-    names = {name for name, _ in switching.waits}
-    lagging = {k: e for k, e in gate.lagging.items() if k[0] in names and k not in switching.begun}
-    revisions = site_revisions.by_site(
-        gate.targets, lagging, snapshot.statuses, snapshot.last_nodes
-    )
-    if lagging:
-        rolling = schedule.targets.rolling | names
-        targets = replace(schedule.targets, deployments=revisions, rolling=rolling)
+    waiting = {(key[0], ANY_SITE) for key in switching.waits if gate.is_joint(key)}
+    waiting.update(switching.waits)
+    if lagging := {key: each for key, each in gate.lagging.items() if key in waiting}:
+        targets = _with_site_revisions(schedule.targets, {**gate.held, **lagging}, snapshot)
         schedule = run_scheduler(state, snapshot, targets, gate.lagging, now)
+    revisions = schedule.targets.deployments
     desired = schedule.desired
     places = desired.places
     versions = _revisions(state, snapshot, rollouts.states)

@@ -49,6 +49,8 @@ class SchedulingSnapshot(Struct, frozen=True, kw_only=True):
     last_nodes: Mapping[Slot, NodeName]
     """The device that owns or last owned each replica."""
     sites: Mapping[str, Site]
+    held: Mapping[SiteKey, Deployment]
+    """The revision of each site under `edgectl rollout hold`."""
     scales: AutoscalerStatuses
     sizes: replica_counts.ReplicaCounts
     exported: frozenset[str]
@@ -76,8 +78,9 @@ def take_snapshot(state: HubState, now: float, exported: frozenset[str]) -> Sche
     sites = site_revisions.find_sites(statuses, state.assignments, state.ledger.plans)
     last_nodes = {slot: owner.node for slot, owner in state.slot_owners.items()}
     targets = state.targets
-    lagging = site_revisions.find_lagging(targets.deployments, sites, state.cache.history)
-    revisions = site_revisions.by_site(targets.deployments, lagging, statuses, last_nodes)
+    held = site_revisions.find_held(state.ledger, state.cache.history)
+    lagging = site_revisions.find_lagging(targets.deployments, held, sites, state.cache.history)
+    revisions = site_revisions.by_site(targets.deployments, held | lagging, statuses, last_nodes)
     targets = replace(targets, deployments=revisions)
     taken = takeovers.find_new_failovers(state.ledger, state.slot_owners, reports, targets)
     holders = assignments.owners_by_replica(last, state.slot_owners, taken)
@@ -104,6 +107,7 @@ def take_snapshot(state: HubState, now: float, exported: frozenset[str]) -> Sche
         holders=holders,
         last_nodes=last_nodes,
         sites=sites,
+        held=held,
         exported=frozenset(name for name, each in statuses.items() if each.device in exported),
         awaited=awaited,
     )
@@ -185,7 +189,8 @@ def _place(
     """
     sealed = devices.secret_names_by_device(state.ledger)
     sizes = snapshot.sizes
-    before = site_revisions.by_site(state.placed, lagging, snapshot.statuses, snapshot.last_nodes)
+    own = {**snapshot.held, **lagging}
+    before = site_revisions.by_site(state.placed, own, snapshot.statuses, snapshot.last_nodes)
     before = before.map(lambda each: replica_counts.with_replica_counts(each, sizes))
     current = site_revisions.held_replicas(before, snapshot.holders)
     current |= remounts.awaiting_volumes(targets, state.assignments.values(), current)

@@ -3,8 +3,11 @@
 Such a site is *lagging*. It keeps running, fails over, is drained and replaces devices as if the
 newer revisions did not exist (`edge.placement.layouts`).
 
-The hub stores nothing for this. A site's revision is the newest one that its devices are assigned
-or report, so a restored hub continues where the devices are.
+A site under `edgectl rollout hold` is scheduled in the same way, from the revision of its hold. It
+switches only if that revision has another layout than the one that it runs.
+
+The hub stores nothing for this. A lagging site's revision is the newest one that its devices are
+assigned or report, so a restored hub continues where the devices are.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -14,8 +17,9 @@ from msgspec import Struct, field
 from edge import placement
 from edge.documents import Assignment, Deployment, Plan
 from edge.model.switches import LayoutStatus, Switch
-from edge.names import NodeName, Slot, deployment_of, numbered_slot, workload_of
+from edge.names import NodeName, Slot, deployment_of, numbered_slot, parts_of, workload_of
 from edge.placement import Held, NodeView, Placement, layouts
+from edge.trust import Ledger
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import ANY_SITE, ScheduledRevisions, SiteKey
@@ -33,6 +37,8 @@ class Site(Struct, frozen=True, kw_only=True):
     """By deployment. Reports from before a switch that is still listed are left out."""
     switches: Mapping[str, Switch] = field(default_factory=dict)
     """The switches in its last failover plan, by deployment."""
+    numbered: set[str] = field(default_factory=set)
+    """The deployments of which it is assigned a numbered replica."""
 
     def revisions_in_use(self, name: str) -> set[int]:
         switch = self.switches.get(name)
@@ -88,6 +94,8 @@ def _add_device(site: Site, device: DeviceStatus, assignments: Mapping[str, Assi
     site.devices.append(device)
     for place in device.assigned_replicas(assignments):
         site.assigned.setdefault(place.deployment, set()).add(place.version)
+        if parts_of(place.slot)[1] == ".":
+            site.numbered.add(place.deployment)
     layouts_reported = device.report.layouts if device.report else ()
     stated = [(each.deployment, each.revision) for each in layouts_reported]
     running = [(e.deployment, e.version) for e in device.replicas if e.state != "stopping"]
@@ -96,29 +104,65 @@ def _add_device(site: Site, device: DeviceStatus, assignments: Mapping[str, Assi
             site.reported.setdefault(name, set()).add(version)
 
 
+def find_held(ledger: Ledger, history: RevisionHistory) -> dict[SiteKey, Deployment]:
+    """Return the revision of each held site.
+
+    If the hub has lost that revision, the site's devices still refuse every other one.
+    """
+    return {
+        (name, site): revision
+        for name, holds in ledger.holds.items()
+        for site, version in holds.items()
+        if (revision := history.deployment(name, version))
+    }
+
+
 def find_lagging(
-    targets: Mapping[str, Deployment], sites: Mapping[str, Site], history: RevisionHistory
+    targets: Mapping[str, Deployment],
+    held: Mapping[SiteKey, Deployment],
+    sites: Mapping[str, Site],
+    history: RevisionHistory,
 ) -> dict[SiteKey, Deployment]:
     """Return the revision of each site that must switch before it can run the scheduled one.
 
-    If the switch edits numbered replicas, all sites wait together, and the key `ANY_SITE` has the
-    revision for those that run nothing yet.
+    For a site in ``held``, the scheduled revision is that of its hold. If a switch edits numbered
+    replicas, all other sites wait together, and the key `ANY_SITE` has the revision for those that
+    run nothing yet.
     """
     lagging: dict[SiteKey, Deployment] = {}
     differences = LayoutDifferences(history=history)
     populated = [site for site in sites.values() if site.devices]
     for site in populated:
         for name in targets.keys() & {*site.assigned, *site.reported, *site.switches}:
-            versions = site.revisions_in_use(name) - {targets[name].version}
-            if any(differences.needs_switch(site, each, targets[name]) for each in versions):
+            target = held.get((name, site.name), targets[name])
+            versions = site.revisions_in_use(name) - {target.version}
+            if any(differences.needs_switch(site, each, target) for each in versions):
                 lagging[name, site.name] = _site_revision(site, name, history)
-    by_revision = {(name, each.version): each for (name, _), each in lagging.items()}
+    by_revision = {(e.name, e.version): e for key, e in lagging.items() if key not in held}
+    by_revision |= {(e.name, e.version): e for e in find_blocking(targets, held, sites).values()}
+    behind = {*lagging, *held}
     for (name, _), revision in sorted(by_revision.items()):
         # Sites that have switched do not wait for a late one, such as one with a restored disk.
-        is_late = any(name in e.assigned and (name, e.name) not in lagging for e in populated)
+        is_late = any(name in e.assigned and (name, e.name) not in behind for e in populated)
         if layouts.spans_sites(revision, targets[name]) and not is_late:
             lagging[name, ANY_SITE] = revision
     return lagging
+
+
+def find_blocking(
+    targets: Mapping[str, Deployment], held: Mapping[SiteKey, Deployment], sites: Mapping[str, Site]
+) -> dict[SiteKey, Deployment]:
+    """Return the held sites that run a numbered replica, if the scheduled revision edits those.
+
+    The replica's successor must not start at another site while it runs.
+    """
+    return {
+        (name, site): revision
+        for (name, site), revision in held.items()
+        if site in sites and name in sites[site].numbered
+        if layouts.needs_switch(revision, targets[name])
+        if layouts.spans_sites(revision, targets[name])
+    }
 
 
 def _site_revision(site: Site, name: str, history: RevisionHistory) -> Deployment:

@@ -9,7 +9,8 @@ The old replicas of a site stop all at once, so the gate opens only if the new o
   secrets, its update window is open, and none of its changed replicas is busy.
 
 A rollback, ``--now`` and an edit that only adds or only removes workloads skip these checks. No
-switch begins at a site with a device that runs 0.6.0 or is on trial.
+switch begins at a site with a device that runs 0.6.0 or is on trial. A held site switches only to
+the revision of its hold, and never together with other sites.
 """
 
 from collections.abc import Container, Iterable, Iterator, Mapping
@@ -18,7 +19,7 @@ from msgspec import Struct, field
 
 from edge.documents import Assignment, Deployment, schemas
 from edge.model import conditions
-from edge.model.switches import OFFLINE, OUTDATED, PREPARING, TURN
+from edge.model.switches import HELD, OFFLINE, OUTDATED, PREPARING, TURN
 from edge.names import NodeName, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Placement, layouts
 from edge.placement.layouts import LayoutChange
@@ -26,7 +27,7 @@ from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import ANY_SITE, SiteKey
-from hub.placement.site_revisions import Site, layout_status
+from hub.placement.site_revisions import Site, find_blocking, layout_status
 
 
 class SiteWait(Struct, frozen=True, order=True):
@@ -38,17 +39,19 @@ class SiteWait(Struct, frozen=True, order=True):
 
     @property
     def needs_operator(self) -> bool:
-        """Return whether a device must be repaired, revoked or upgraded first."""
-        return self.code in {OFFLINE, OUTDATED}
+        """Return whether a device must be repaired, revoked or upgraded, or a hold must end."""
+        return self.code in {HELD, OFFLINE, OUTDATED}
 
 
 WAITS_FOR_TURN = SiteWait(TURN, "waits for its turn in the rollout")
+IS_HELD = SiteWait(HELD, "is held and runs a numbered replica")
 
 
 class GateInput(Struct, frozen=True, kw_only=True):
     """The lagging sites, and where their replicas would run at the scheduled revisions."""
 
     targets: Mapping[str, Deployment]
+    held: Mapping[SiteKey, Deployment]
     lagging: Mapping[SiteKey, Deployment]
     sites: Mapping[str, Site]
     statuses: Mapping[NodeName, DeviceStatus]
@@ -57,14 +60,23 @@ class GateInput(Struct, frozen=True, kw_only=True):
     placed: Placement
     emergencies: Container[str]
     """The deployments whose scheduled revision has ``--now``."""
-    _changes: dict[tuple[str, frozenset[int]], LayoutChange] = field(default_factory=dict)
+    _changes: dict[tuple[str, int, frozenset[int]], LayoutChange] = field(default_factory=dict)
 
-    def change(self, name: str, sources: Iterable[int]) -> LayoutChange:
+    def target(self, name: str, site: str) -> Deployment:
+        """Return the revision that a site should run: that of its hold, or the scheduled one."""
+        return self.held.get((name, site), self.targets[name])
+
+    def is_joint(self, key: SiteKey) -> bool:
+        """Return whether a site switches together with the others."""
+        return (key[0], ANY_SITE) in self.lagging and key not in self.held
+
+    def change(self, name: str, site: str, sources: Iterable[int]) -> LayoutChange:
         """Return what a switch from these revisions stops and starts. Most sites ask the same."""
-        key = (name, frozenset(sources))
+        target = self.target(name, site)
+        key = (name, target.version, frozenset(sources))
         if key not in self._changes:
-            revisions = (self.history.deployment(name, each) for each in key[1])
-            self._changes[key] = layouts.compare(filter(None, revisions), self.targets[name])
+            revisions = (self.history.deployment(name, each) for each in key[2])
+            self._changes[key] = layouts.compare(filter(None, revisions), target)
         return self._changes[key]
 
 
@@ -73,7 +85,8 @@ def switching_sites(inputs: GateInput) -> list[SiteKey]:
     keys = {key for key in inputs.lagging if key[1] != ANY_SITE}
     if joint := {name for name, site in inputs.lagging if site == ANY_SITE}:
         placed = ((deployment_of(slot), node) for slot, node in inputs.placed.places.items())
-        keys.update((name, inputs.statuses[node].site) for name, node in placed if name in joint)
+        hosts = ((name, inputs.statuses[node].site) for name, node in placed if name in joint)
+        keys.update(filter(inputs.is_joint, hosts))
     return sorted(key for key in keys if inputs.sites[key[1]].devices)
 
 
@@ -82,27 +95,29 @@ def find_waits(inputs: GateInput) -> dict[SiteKey, SiteWait]:
     keys = switching_sites(inputs)
     unplaced = _unplaced_workloads(inputs) if keys else {}
     waits = {key: wait for key in keys if (wait := next(_waits(inputs, key, unplaced), None))}
+    joint = list(filter(inputs.is_joint, keys))
+    causes = {key: waits[key] for key in joint if key in waits}
+    causes |= dict.fromkeys(find_blocking(inputs.targets, inputs.held, inputs.sites), IS_HELD)
     for name in (name for name, site in inputs.lagging if site == ANY_SITE):
-        own = [(site, wait) for (other, site), wait in waits.items() if other == name]
+        own = [(site, wait) for (other, site), wait in causes.items() if other == name]
         if not own:
             continue
         site, wait = min(own, key=lambda each: (not each[1].needs_operator, each))
         shared = SiteWait(wait.code, f"switches together with site {site}, which {wait.reason}")
-        waits = {key: shared for key in keys if key[0] == name} | waits
+        waits = {key: shared for key in joint if key[0] == name} | waits
     return waits
 
 
 def skips_gate(inputs: GateInput, name: str, site: str) -> bool:
     """Return whether a site switches in its turn, without asking its devices first."""
     own = inputs.lagging.get((name, site)) or inputs.lagging[name, ANY_SITE]
-    if name in inputs.emergencies or inputs.targets[name].version < own.version:
+    target = inputs.target(name, site)
+    if name in inputs.emergencies or target.version < own.version:
         return True
-    is_joint = (name, ANY_SITE) in inputs.lagging
-    if not (inputs.sites[site].assigned.get(name) or is_joint):
+    if not (inputs.sites[site].assigned.get(name) or inputs.is_joint((name, site))):
         return True  # nothing serves there
-    return inputs.change(
-        name, {own.version, *inputs.sites[site].revisions_in_use(name)}
-    ).is_one_sided
+    sources = {own.version, *inputs.sites[site].revisions_in_use(name)}
+    return inputs.change(name, site, sources).is_one_sided
 
 
 def _waits(
@@ -119,14 +134,14 @@ def _waits(
         return
     if names := join_truncated(e.name for e in devices if not e.is_working):
         yield SiteWait(OFFLINE, f"waits until {names} is back, or revoked")
-    change = inputs.change(name, inputs.sites[site].revisions_in_use(name))
+    change = inputs.change(name, site, inputs.sites[site].revisions_in_use(name))
     starting = {row.name for row in change.starting}
     unschedulable = unplaced.get(key, set()) | unplaced.get((name, ANY_SITE), set())
     if names := join_truncated(sorted(unschedulable & starting)):
         yield SiteWait(PREPARING, f"waits until a device can run {names}; see `edgectl why`")
     for device in devices:
         yield from _unsettled(inputs, name, device)
-    answers = (_answer(device, inputs.targets[name]) for device in devices)
+    answers = (_answer(device, inputs.target(name, site)) for device in devices)
     yield from sorted(filter(None, answers), key=lambda e: e.code not in conditions.DELAY_HOLDS)
 
 

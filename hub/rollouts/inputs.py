@@ -41,6 +41,13 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
     """The blue-green revisions that were replaced before their promotion."""
     stops: Mapping[str, SiteStop] = field(default_factory=dict)
     """The deployment's stops, by site."""
+    holds: Mapping[str, int] = field(default_factory=dict)
+    """The revision of each held site."""
+
+    def omitted_sites(self, *, is_rollback: bool) -> set[str]:
+        """Return the held sites, except those that test the newest revision until it fails."""
+        tested = 0 if is_rollback else self.newest.version
+        return {site for site, version in self.holds.items() if version != tested}
 
     def outgoing_spec(self, slot: str, version: int) -> moves.WorkloadSpec | None:
         """Return a replica's deployment and workload from before this rollout, or None.

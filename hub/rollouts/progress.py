@@ -275,6 +275,8 @@ def _current_wave(inputs: RolloutInput) -> int:
     last = len(rollout.waves) - 1
     if scope.units and not scope.unschedulable and all(unit.proved for unit in scope.units):
         return last  # a canary may have taken the revision to a later wave in a failover
+    if scope.is_default and not (scope.units or scope.has_canaries):
+        return last  # every site is held
     wave = min(max(0, memory.wave), last)
     control = scope.control
     if control is not None:

@@ -214,6 +214,8 @@ def _is_rollback_complete(inputs: RolloutInput, budget: UpdateSelection) -> bool
             continue
         if (workload_of(unit.slot), unit.site) in halted:
             continue
+        if unit.has_failed_target and unit.running != scope.version:
+            continue  # it failed on the rollback target before, and will not become healthy there
         deadline = deadlines.get(unit.slot)
         is_starting = unit.slot in budget.starting  # it had already rolled back alone
         if deadline is None and scope.has_new_revision(unit) and not is_starting:

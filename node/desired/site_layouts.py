@@ -5,7 +5,8 @@ revision of another layout is loaded, and a record that names one is read as nam
 which the site last switched. That keeps invariant 1 of `edge.placement.layouts`.
 
 The site's revision follows newer ones with the same layout by itself. It changes its layout only on
-the hub's `Switch`, which `node.desired.switch_checks` verifies.
+the hub's `Switch`, which `node.desired.switch_checks` verifies. Under `edgectl rollout hold`, it is
+the revision that the operator has signed for this site, whatever the hub assigns.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -98,10 +99,16 @@ class SiteLayouts(Struct, kw_only=True):
         records = {n: e for n, e in self.records.items() if not self._is_deleted(n)}
         pinned: dict[str, Deployment | None] = {}
         in_use = self._revisions_in_use(places)
-        for name in ledger.deployments.keys() & {*records, *in_use}:
-            if record := self._advance(name, records.get(name), in_use.get(name, ([], []))):
+        holds = ledger.local_holds
+        for name in ledger.deployments.keys() & {*records, *in_use, *holds}:
+            local, listed = in_use.get(name, ([], []))
+            if name in holds:
+                record = self._hold(name, records.get(name), local, holds[name])
+            else:
+                record = self._advance(name, records.get(name), (local, listed))
+            if record:
                 records[name] = record
-            elif not in_use.get(name, ([], []))[0]:
+            elif not local:
                 pinned[name] = None  # the revision that the site runs has yet to arrive
         self._try_to_save(records)
         for switch in self.listed_switches().values():
@@ -263,6 +270,18 @@ class SiteLayouts(Struct, kw_only=True):
             if later and not self._differs(revision, later):
                 revision = later
         return replace(record or SiteLayout(revision=0), revision=revision.version)
+
+    def _hold(
+        self, name: str, record: SiteLayout | None, local: list[int], version: int
+    ) -> SiteLayout | None:
+        """Return a record with the held revision, once that is stored and needs no switch."""
+        own = self._highest(name, [record.revision] if record else local)
+        held = self.revision(name, version)
+        if held is None or (own and self._differs(own, held)):
+            return record or (SiteLayout(revision=own.version) if own else None)
+        record = record or SiteLayout(revision=version)
+        first = version if version <= record.newest else record.first
+        return replace(record, revision=version, first=first)
 
     def _highest(self, name: str, versions: Iterable[int]) -> Deployment | None:
         stored = (self.revision(name, version) for version in sorted(set(versions), reverse=True))

@@ -3,11 +3,12 @@
 The hub names only revisions. The device derives from them what stops and what waits, and includes
 the revisions that it runs itself. It accepts a switch in these cases:
 
+- At a held site, only to the revision of the hold.
 - To a newer revision, if the rollout has reached any device of the site, and the window is open.
 - To an older one, if the newest revision has failed or was aborted.
 - If a neighbour has accepted it, because the barrier would otherwise keep the whole site down.
 
-It never returns to a revision that is too old for data which a default rollout may have migrated.
+Only a hold returns it to a revision that is too old for data which a default rollout has migrated.
 """
 
 from msgspec.structs import replace
@@ -32,7 +33,7 @@ def accept(
     target = site.revision(name, switch.revision)
     if newest is None or target is None or not target.version <= switch.newest <= newest.version:
         return None
-    if gates.oldest_safe_revision(newest) > target.version:
+    if gates.oldest_safe_revision(newest) > target.version != gates.held.get(name):
         return None
     record = site.records.get(name)
     pending = record.barrier if record else None
@@ -80,6 +81,8 @@ def _is_allowed(
     ledger: Ledger, own: Deployment, target: Deployment, change: LayoutChange, gates: RolloutGates
 ) -> bool:
     """Return whether the state of the rollout lets the site go from ``own`` to ``target``."""
+    if target.name in gates.held:
+        return target.version == gates.held[target.name]
     newest = ledger.deployments[target.name]
     if target.version < own.version:
         return target.version >= newest.fallback > 0 and gates.has_revision_failed(newest)

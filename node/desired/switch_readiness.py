@@ -92,6 +92,8 @@ def _start_holds(agent: Agent, replica: Replica) -> Iterator[Blocker]:
 def _is_window_open(agent: Agent, target: Deployment) -> bool:
     gates = agent.rollouts.revision_change_conditions()
     own = agent.ledger.site_revisions.get(target.name)
+    if target.name in gates.held:
+        return True  # the operator has chosen the moment
     if not target.fallback or own is None or layouts.spans_sites(own, target):
         return True  # the hub opens a joint switch in the window of any of its sites
     return any(

@@ -32,8 +32,8 @@ from edge.documents import (
 )
 from edge.errors import WireError
 from edge.model import ReplicaStatus
-from edge.placement.replica_revisions import old_revisions_in_plan
 from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, authority, judge
+from node.device.store import old_revisions_at_site
 
 REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
 UNSTORED_DOCUMENT_TYPES: tuple[type[Document], ...] = (Report, Member, Voucher)
@@ -178,7 +178,7 @@ class DocumentVerifier(Struct, kw_only=True):
             return verdict
         if document.name not in self._unverified_stops:
             return verdict
-        cause = f"{document.name} is stopped at this site by a key that was removed or has expired"
+        cause = f"{document.name} is stopped or held by a key that was removed or has expired"
         problem = f"{cause}; run `edgectl operator countersign`"
         self.rejected_revisions[document.name, document.version] = problem
         return Refused(reason="not-authorised", problem=problem, kind="deployment")
@@ -188,7 +188,7 @@ class DocumentVerifier(Struct, kw_only=True):
             return
         if is_verified:
             self._unverified_stops.discard(stop.name)
-        elif stop.workloads:
+        elif stop.workloads or stop.held_at:
             self._unverified_stops.add(stop.name)
 
     def _check_locally(self, verdict: Verdict) -> Verdict:
@@ -219,15 +219,15 @@ class DocumentVerifier(Struct, kw_only=True):
     def _is_old_revision_needed(self, document: Document) -> bool:
         """Return whether a document is an older revision that this device must still accept.
 
-        It must if that is the rollback target, or if the failover plan names it.
+        It must if that is the rollback target, or if the site runs it.
         """
         if not isinstance(document, Deployment):
             return False
         newest = self.ledger.deployments.get(document.name)
         if newest is None or document.version >= newest.version:
             return False
-        planned = old_revisions_in_plan(self.ledger.plan, self.ledger.deployments)
-        return document.version == newest.fallback or (document.name, document.version) in planned
+        in_use = old_revisions_at_site(self.ledger)
+        return document.version == newest.fallback or (document.name, document.version) in in_use
 
     def _is_allowed_kind(self, verdict: Accepted | Known) -> bool:
         """Return whether a device accepts this kind of document from the network.

@@ -186,6 +186,7 @@ class RolloutManager(Struct, kw_only=True):
             unaffected=unchanged.unaffected,
             migrations=self.migrations,
             switched=self.switched(),
+            held=self._ledger.local_holds,
             is_ahead=self.is_ahead,
             is_catching_up=self.is_catching_up,
             at=self._time(),

@@ -3,6 +3,7 @@
 Rules (docs/adr/0011-rollouts.md):
 
 - The revision that the replica already runs is always allowed.
+- At a held site, the revision of the hold is allowed at once, and no other.
 - The newest revision is allowed at once if it has no rollout settings or no rollback target. In a
   default rollout, only the hub holds devices back.
 - The revision to which the site has switched its layout is always allowed.
@@ -17,6 +18,7 @@ Rules (docs/adr/0011-rollouts.md):
   - That revision has failed here, or was aborted.
   - It has failed on another device, and the rollout is set to roll back.
 - A replica that skipped the rollback target may roll back to the revision that it ran instead.
+- If sites may wait for their updates, a blank device may start the revision that its site runs.
 - Everything else is refused.
 """
 
@@ -79,6 +81,8 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     migrations: Migrations = field(default_factory=dict)
     switched: frozenset[tuple[str, int]] = frozenset()
     """(Deployment, revision) of each site switch. It has opened all waves, and cannot be halted."""
+    held: Mapping[str, int] = field(default_factory=dict)
+    """Deployment → the revision on which an operator holds this site. It is never rolled back."""
     is_ahead: bool = False
     """Whether the assignment came in an offline bundle, so that no hub steers the rollout."""
     is_catching_up: bool = False
@@ -101,7 +105,7 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     def has_revision_failed(self, newest: Deployment) -> bool:
         """Return whether a revision must be rolled back, because it failed or was aborted."""
         key = (newest.name, newest.version)
-        if self.oldest_safe_revision(newest) > newest.fallback:
+        if newest.name in self.held or self.oldest_safe_revision(newest) > newest.fallback:
             return False
         if key in self.failed_revisions or self.is_aborted(newest):
             return True
@@ -112,9 +116,10 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     def oldest_safe_revision(self, newest: Deployment, workload: str = "") -> int:
         """Return the oldest revision to which a default rollout may return a workload; 0 for any.
 
-        Without ``workload``, the result covers the whole deployment. An abort lifts the limit.
+        Without ``workload``, the result covers the whole deployment. An abort or a hold lifts the
+        limit.
         """
-        if not newest.has_default_rollout or self.is_aborted(newest):
+        if not newest.has_default_rollout or self.is_aborted(newest) or newest.name in self.held:
             return 0
         return migrations.oldest_safe_revision(self.migrations, newest.name, workload)
 
@@ -122,6 +127,11 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
         """Return whether a revision has failed on any device, with no hub to halt its rollout."""
         key = (newest.name, newest.version)
         return self.is_ahead and self.proofs.any_device_reported_failure(*key)
+
+    def has_run(self, name: str, *, after: int) -> bool:
+        """Return whether this device has accepted a later revision of a deployment."""
+        known = (*self.admitted, *self.failed_slots, *self.previous.items())
+        return any(deployment_of(slot) == name and version > after for slot, version in known)
 
     def has_begun_here(self, newest: Deployment) -> bool:
         """Return whether a local replica runs a revision, whose wave must therefore be open."""
@@ -157,8 +167,21 @@ def check_revision_change(
     """
     if current is not None and current.version == place.version:
         return None
+    if held := gates.held.get(newest.name):
+        problem = f"an operator holds this site on revision {held}"
+        return None if place.version == newest.version else Obstacle("closed", problem)
     if place.version == newest.version:
         return check_update(newest, gates, node, is_running=current is not None)
+    return _check_older_revision(place, current, newest, gates, node)
+
+
+def _check_older_revision(
+    place: ReplicaPlace,
+    current: ReplicaPlace | None,
+    newest: Deployment,
+    gates: RolloutGates,
+    node: str,
+) -> Obstacle | None:
     if newest.fallback and place.version == newest.fallback:
         if current is not None and current.version < place.version:
             return _window_obstacle(newest, gates, node)
@@ -166,6 +189,9 @@ def check_revision_change(
     has_run_it = gates.previous.get(place.slot) == place.version
     if has_run_it and is_rollback_past_target(place, current, newest):
         return _check_rollback(current, newest, gates)
+    is_blank = current is None and not gates.has_run(newest.name, after=place.version)
+    if is_blank and newest.lets_sites_wait and place.version < newest.fallback:
+        return None
     problem = f"the hub assigned revision {place.version}, but the newest is {newest.version}"
     return Obstacle("invalid", problem)
 
@@ -191,6 +217,8 @@ def check_missed_update(newest: Deployment, gates: RolloutGates, node: str) -> O
     update outside the window.
     """
     if newest.fallback or not newest.lets_sites_wait or gates.is_emergency(newest):
+        return None
+    if newest.name in gates.held:
         return None
     return _window_obstacle(newest, gates, node)
 

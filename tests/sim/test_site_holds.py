@@ -1,13 +1,18 @@
-"""`edgectl rollout hold` keeps one site's program, whatever is deployed elsewhere."""
+"""`edgectl rollout hold` keeps one site on a revision, whatever is deployed elsewhere."""
 
 import json
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from edge.tools.ctl.audit.details import describe_document
-from edge.tools.ctl.output import terminal, toml
+from edge import documents
+from edge.model import HeldProgram
+from edge.model.workloads import PROGRAM_FIELDS
+from edge.tools.ctl.output import toml
 from edge.tools.ctl.output.exits import ExitCode
+from edge.tools.sim import fleet
+from edge.trust import Ledger
 from tests.sim import commands
 from tests.sim.commands import deploy, run
 from tests.sim.sites import (
@@ -20,13 +25,26 @@ from tests.sim.sites import (
     hold,
     newest,
     output_of,
+    phase,
+    sites,
     starts_at,
+    submit,
     three_sites,
 )
 
 world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
+DATABASE = {"volumes": ["data:/data"], "failover": "strict", "replicate": {"every": "10s"}}
+SLOW = BY_SITE | {"waves": ["site=b", "100%"], "healthy_for": "2m", "progress_deadline": "10m"}
+
+
+def holds(world) -> dict[str, int]:
+    return world.hub.state.ledger.holds.get("shop", {})
+
+
+def running(world) -> dict[str, str]:
+    return {e.slot: e.workload.env["BUILD"] for e in world.container_runs if e.is_running}
 
 
 @three_sites
@@ -38,7 +56,10 @@ def test_held_site_keeps_its_container_and_catches_up(world) -> None:
     assert starts_at(world, "b") == 1
     held = json.loads(output_of(world, "status -o json"))["held_sites"]
     assert held == [{"deployment": "shop", "site": "b", "revision": 1}]
-    assert "b on revision 1" in describe_document(newest(world), ())
+    assert newest(world).version == 2
+    assert "held on revision 1" in output_of(world, "ps shop")
+    assert run(world.run_for(400), "doctor") == ExitCode.OK
+    assert json.loads(output_of(world, "get deployments -o json"))[0]["healthy"] == 3
     assert hold(world, "b", "--off") == ExitCode.OK
     assert builds(world) == {"a": "2", "b": "2", "c": "2"}
     assert [starts_at(world, each) for each in "abc"] == [2, 2, 2]
@@ -82,17 +103,19 @@ def test_wave_that_names_only_a_held_site_is_refused(world) -> None:
     assert deploy_app(world, 1, rollout=rollout) == ExitCode.OK
     assert hold(world, "b") == ExitCode.OK
     assert deploy_app(world, 2, rollout=rollout) == ExitCode.FAILURE
-    assert newest(world).version == 2
+    assert newest(world).version == 1
 
 
 @long
 @three_sites
-def test_deploy_succeeds_while_every_site_is_held(world) -> None:
-    assert deploy_app(world, 1) == ExitCode.OK
+@pytest.mark.parametrize("settings", [{"rollout": BY_SITE}, {}], ids=["waves", "default"])
+def test_deploy_succeeds_while_every_site_is_held(world, settings) -> None:
+    assert deploy(world, {"web": app(1)}, **settings) == ExitCode.OK
     assert [hold(world, each) for each in "abc"] == [ExitCode.OK] * 3
-    assert len(newest(world).workloads[0].held) == 1
-    assert deploy_app(world, 2) == ExitCode.OK
+    assert deploy(world, {"web": app(2)}, **settings) == ExitCode.OK
     assert set(builds(world).values()) == {"1"}
+    assert hold(world, "c", "--off") == ExitCode.OK
+    assert builds(world) == {"a": "1", "b": "1", "c": "2"}
 
 
 @long
@@ -101,18 +124,8 @@ def test_hold_after_a_rollback_keeps_the_working_revision(world) -> None:
     assert deploy_app(world, 1) == ExitCode.OK
     assert deploy_app(world, 2, fault="crash") == ExitCode.ROLLOUT_FAILED
     assert hold(world.run_for(20), "b") == ExitCode.OK
-    assert newest(world).held_sites == {"b": 1}
+    assert holds(world) == {"b": 1}
     assert set(builds(world).values()) == {"1"}
-
-
-@long
-@three_sites
-def test_hold_is_refused_while_the_site_is_being_updated(world) -> None:
-    assert deploy_app(world, 1) == ExitCode.OK
-    slow = BY_SITE | {"waves": ["site=b", "100%"], "healthy_for": "5m", "progress_deadline": "10m"}
-    assert deploy_app(world, 2, rollout=slow) == ExitCode.TIMED_OUT
-    assert hold(world, "b") == ExitCode.FAILURE
-    assert newest(world).version == 2
 
 
 @long
@@ -128,23 +141,6 @@ def test_hold_returns_one_site_to_an_earlier_revision_with_its_values(world) -> 
     assert builds(world, "RATE") == {"a": "default", "b": "b1", "c": "default"}
     assert [starts_at(world, each) for each in "abc"] == [2, 3, 2]
     assert hold(world, "b", "--to 9") == ExitCode.NOT_FOUND
-
-
-@long
-@three_sites
-def test_hold_outlasts_a_failed_attempt_to_end_it(world) -> None:
-    def deploy_broken_at_b(build: int) -> int:
-        web = app(build, "@{fault}")
-        values = {"fault": "none", "site": {"b": {"fault": "crash"}}}
-        return deploy(world, {"web": web}, rollout=BY_SITE, values=values)
-
-    assert deploy_app(world, 1) == ExitCode.OK
-    assert hold(world, "b") == ExitCode.OK
-    assert deploy_broken_at_b(2) == ExitCode.OK
-    assert hold(world, "b", "--off") == ExitCode.ROLLOUT_FAILED
-    world.run_for(30)
-    assert deploy_broken_at_b(3) == ExitCode.OK
-    assert builds(world) == {"a": "3", "b": "1", "c": "3"}
 
 
 @long
@@ -167,54 +163,13 @@ def test_undo_scale_and_apply_keep_a_hold(world) -> None:
 
 
 @long
-@pytest.mark.parametrize("world", [{"a": 1}], indirect=True, ids=[""])
-def test_numbered_replica_is_updated_although_it_needs_a_held_workload(world) -> None:
-    def deploy_shop(build: int) -> int:
-        web = {key: value for key, value in app(build).items() if key != "every"}
-        return deploy(world, {"db": app(build), "web": web | {"needs": ["db"]}}, rollout=BY_SITE)
-
-    assert deploy_shop(1) == hold(world, "a") == deploy_shop(2) == ExitCode.OK
-    running = {e.slot: e.workload.env["BUILD"] for e in world.container_runs if e.is_running}
-    assert running == {"shop/db~a": "1", "shop/web.1": "2"}
-
-
-@long
 @three_sites
 def test_hold_moves_to_a_revision_that_was_deployed_during_it(world) -> None:
     assert deploy_app(world, 1) == hold(world, "b") == ExitCode.OK
     assert deploy_app(world, 2) == deploy_app(world, 3) == ExitCode.OK
-    assert hold(world, "b", "--to 3") == ExitCode.OK
+    assert hold(world, "b", "--to 2") == ExitCode.OK
     assert builds(world) == {"a": "3", "b": "2", "c": "3"}
-    assert newest(world).held_sites == {"b": 3}
-
-
-@long
-@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True, ids=[""])
-def test_site_returns_to_a_pruned_revision_after_catching_up(world) -> None:
-    assert deploy_app(world, 1) == hold(world, "b") == ExitCode.OK
-    for build in range(2, 13):
-        assert deploy_app(world, build) == ExitCode.OK
-    assert world.hub.state.cache.history.deployment("shop", 1) is None
-    assert hold(world, "b", "--off") == ExitCode.OK
-    assert run(world, "rollout undo shop --yes --timeout 90s") == ExitCode.FAILURE
-    assert builds(world) == {"a": "12", "b": "12"}
-    assert hold(world, "b", "--to 1") == ExitCode.OK
-    assert builds(world) == {"a": "12", "b": "1"}
-
-
-@long
-@three_sites
-def test_hold_makes_no_other_site_retry_a_failed_revision(world) -> None:
-    assert deploy_app(world, 1) == ExitCode.OK
-    assert run(world, "stop shop --site c --yes") == ExitCode.OK
-    values = {"fault": "", "site": {"c": {"fault": "crash"}}}
-    assert deploy(world, {"web": app(2, "@{fault}")}, rollout=BY_SITE, values=values) == ExitCode.OK
-    assert run(world, "start shop --site c --yes --timeout 90s") == ExitCode.ROLLOUT_FAILED
-    world.run_for(30)
-    assert hold(world, "b") == ExitCode.FAILURE
-    assert newest(world).version == 2
-    assert hold(world, "c") == hold(world, "b") == ExitCode.OK
-    assert builds(world) == {"a": "2", "b": "2", "c": "1"}
+    assert holds(world) == {"b": 2}
 
 
 @long
@@ -236,17 +191,6 @@ def test_pin_refuses_an_image_that_only_held_or_stopped_sites_have(world, comman
 
 
 @long
-@three_sites
-def test_deploy_that_could_break_a_held_program_signs_nothing(world) -> None:
-    assert deploy_app(world, 1) == ExitCode.OK
-    assert hold(world, "b") == ExitCode.OK
-    assert deploy(world, {"web": app(2) | {"user": "1000"}}) == ExitCode.FAILURE
-    assert deploy(world, {"web": app(2), "new": app(2)}) == ExitCode.FAILURE
-    assert newest(world).version == 2
-    assert deploy(world, {"web": app(2), "new": app(2) | {"sites": ["a"]}}) == ExitCode.OK
-
-
-@long
 @pytest.mark.parametrize("world", [{"a": 1, "b": 3}], indirect=True, ids=[""])
 def test_failover_and_restore_points_ignore_revisions_at_a_held_site(world) -> None:
     def deploy_database(build: int) -> int:
@@ -264,21 +208,6 @@ def test_failover_and_restore_points_ignore_revisions_at_a_held_site(world) -> N
 
 @long
 @three_sites
-def test_removed_operators_unseen_hold_is_kept_after_a_review(world, monkeypatch) -> None:
-    assert deploy_app(world, 1) == ExitCode.OK
-    with as_operator_who_leaves(world):
-        assert hold(world, "b") == ExitCode.OK
-    assert deploy_app(world, 2) == ExitCode.NOT_ALLOWED
-    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
-    monkeypatch.setattr(terminal, "confirm", lambda _: True)
-    assert deploy_app(world, 2) == ExitCode.OK
-    world.replace_device("n2")
-    world.run_for(60)
-    assert builds(world) == {"a": "2", "b": "1", "c": "2"}
-
-
-@long
-@three_sites
 @pytest.mark.parametrize("rollout", [BY_SITE, None], ids=["waves", "at-once"])
 def test_hold_waits_only_for_its_own_offline_site(world, rollout) -> None:
     settings = {"rollout": rollout} if rollout else {}
@@ -290,3 +219,169 @@ def test_hold_waits_only_for_its_own_offline_site(world, rollout) -> None:
     assert hold(world, "b", "--to 1") == ExitCode.OK
     assert builds(world) == {"a": "2", "b": "1"}
     assert hold(world, "c") == ExitCode.TIMED_OUT
+
+
+@long
+@three_sites
+def test_hold_survives_the_rollback_of_its_revision(world) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    submit(world, {"web": app(2)}, rollout=SLOW)
+    assert hold(world.run_for(20), "b") == ExitCode.OK
+    assert run(world, "rollout abort shop --yes") == ExitCode.OK
+    assert phase(world.run_for(20)) == "aborted"
+    assert builds(world) == {"a": "1", "b": "2", "c": "1"}
+    assert hold(world, "b", "--off") == ExitCode.OK
+    assert set(builds(world).values()) == {"1"}
+
+
+@long
+@three_sites
+def test_holds_during_a_rollout_let_it_finish(world) -> None:
+    """The canary is held on the revision that it tests, and a later site on the old one."""
+    assert deploy_app(world, 1) == ExitCode.OK
+    submit(world, {"web": app(2)}, rollout=SLOW)
+    assert hold(world.run_for(20), "b") == hold(world, "c") == ExitCode.OK
+    assert phase(world.run_for(300)) == "done"
+    assert builds(world) == {"a": "2", "b": "2", "c": "1"}
+    assert holds(world) == {"b": 2, "c": 1}
+
+
+@long
+@sites(a=1, b=2)
+@pytest.mark.parametrize("edit", [{}, DATABASE], ids=["update", "switch"])
+def test_devices_keep_a_hold_that_the_hub_ignores(world, monkeypatch, edit) -> None:
+    assert deploy_app(world, 1) == hold(world, "b") == ExitCode.OK
+    honest = Ledger.holds.fget
+    ignoring = property(lambda each: {} if each is world.hub.state.ledger else honest(each))
+    monkeypatch.setattr(Ledger, "holds", ignoring)
+    submit(world, {"web": app(2) | edit}, rollout=BY_SITE)
+    world.run_for(120)
+    assigned = (e for each in world.hub.state.assignments.values() for e in each.replicas)
+    assert {each.version for each in assigned} == {2}
+    assert builds(world) == {"a": "2", "b": "1"}
+    assert starts_at(world, "b") == 1
+
+
+@long
+@sites(a=3, b=3)
+def test_held_site_switches_its_layout_only_on_request(world) -> None:
+    def deploy_as(name: str, build: int) -> int:
+        return deploy(world, {name: app(build) | DATABASE}, rollout=BY_SITE)
+
+    assert deploy_as("db", 1) == hold(world, "b") == deploy_as("pg", 2) == ExitCode.OK
+    assert running(world) == {"shop/pg~a": "2", "shop/db~b": "1"}
+    assert hold(world, "b", "--off") == deploy_as("pg", 3) == ExitCode.OK
+    assert running(world) == {"shop/pg~a": "3", "shop/pg~b": "3"}
+    assert hold(world, "b", "--to 1") == ExitCode.OK
+    assert running(world) == {"shop/pg~a": "3", "shop/db~b": "1"}
+    assert hold(world, "b", "--to 2") == ExitCode.OK
+    assert running(world) == {"shop/pg~a": "3", "shop/pg~b": "2"}
+    assert hold(world, "b", "--off") == ExitCode.OK
+    assert running(world) == {"shop/pg~a": "3", "shop/pg~b": "3"}
+
+
+@long
+@sites(a=1, b=3)
+def test_site_fails_over_on_the_earlier_revision_of_its_hold(world) -> None:
+    assert deploy(world, {"db": app(1) | DATABASE}) == ExitCode.OK
+    for build in (2, 3):
+        assert deploy(world, {"db": app(build) | DATABASE, "web": app(build)}) == ExitCode.OK
+    assert hold(world, "b", "--to 1") == ExitCode.OK
+    owner = next(e.node for e in world.container_runs if e.is_running and e.slot == "shop/db~b")
+    world.run_for(30).nodes[owner].cut_power()
+    assert running(world.run_for(120)) == {"shop/db~a": "3", "shop/web~a": "3", "shop/db~b": "1"}
+
+
+@long
+@sites(a=1, b=2)
+def test_held_site_is_drained_stopped_and_replaced_after_many_deploys(world) -> None:
+    assert deploy_app(world, 1) == hold(world, "b") == ExitCode.OK
+    for build in range(2, 13):
+        assert deploy(world, {"api": app(build)}) == ExitCode.OK
+    expected = {"shop/api~a": "12", "shop/web~b": "1"}
+    owner = next(e.node for e in world.container_runs if e.slot == "shop/web~b")
+    assert run(world, f"node drain {owner} --yes --timeout 90s") == ExitCode.OK
+    assert running(world) == expected
+    assert run(world, "stop shop --site b --yes") == ExitCode.OK
+    assert running(world) == {"shop/api~a": "12"}
+    assert run(world, "start shop --site b --yes") == ExitCode.OK
+    assert running(world) == expected
+    world.replace_device(({"n2", "n3"} - {owner}).pop())
+    assert running(world.run_for(120)) == expected
+
+
+@long
+@sites(a=1, b=1)
+def test_held_numbered_replica_never_runs_beside_its_successor(world) -> None:
+    def database(build: int, site: str) -> dict[str, object]:
+        numbered = {key: value for key, value in app(build).items() if key != "every"}
+        return numbered | {"failover": "strict", "sites": [site]}
+
+    assert deploy(world, {"db": database(1, "b")}) == hold(world, "b") == ExitCode.OK
+    assert deploy(world, {"pg": database(2, "a")}) != ExitCode.OK
+    assert running(world) == {"shop/db.1": "1"}
+    assert hold(world, "b", "--off") == ExitCode.OK
+    assert running(world.run_for(60)) == {"shop/pg.1": "2"}
+
+
+@long
+@three_sites
+def test_site_that_fails_to_catch_up_returns_to_its_held_revision(world) -> None:
+    values = {"fault": "none", "site": {"b": {"fault": "crash"}}}
+    assert deploy_app(world, 1) == hold(world, "b") == deploy_app(world, 2) == ExitCode.OK
+    assert deploy(world, {"web": app(3, "@{fault}")}, rollout=BY_SITE, values=values) == ExitCode.OK
+    assert hold(world, "b", "--off") == ExitCode.ROLLOUT_FAILED
+    assert builds(world.run_for(30)) == {"a": "3", "b": "1", "c": "3"}
+    assert hold(world, "b") == ExitCode.OK
+    assert holds(world) == {"b": 1}
+
+
+@long
+@three_sites
+def test_repeated_hold_still_waits_for_its_site(world) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    world.nodes["n2"].cut_power()
+    assert hold(world.run_for(120), "b") == hold(world, "b") == ExitCode.TIMED_OUT
+
+
+@long
+@three_sites
+def test_removed_operators_hold_stays_in_force(world) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    with as_operator_who_leaves(world):
+        assert hold(world, "b") == ExitCode.OK
+    assert deploy_app(world, 2) == ExitCode.OK
+    assert builds(world) == {"a": "2", "b": "1", "c": "2"}
+
+
+def store_hold_in_revision(world, site: str) -> None:
+    """Hold a site as `edgectl` 0.6.0 does."""
+    before = newest(world)
+    (web,) = before.workloads
+    fields = {name: getattr(web, name) for name in PROGRAM_FIELDS}
+    program = HeldProgram(sites={site: before.version}, **fields)
+    after = replace(
+        before,
+        version=before.version + 1,
+        parent=world.hub.state.ledger.head(before.stream).digest,
+        workloads=(replace(web, held=(program,)),),
+    )
+    assert not world.hub.submit(documents.sign(after, fleet.signing_key("operator")))
+    world.run_for(20)
+
+
+@long
+@three_sites
+@pytest.mark.parametrize("is_renewed", [False, True], ids=["stored", "renewed"])
+def test_hold_in_a_stored_revision_lasts_until_it_is_ended(world, is_renewed) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    store_hold_in_revision(world, "b")
+    assert deploy_app(world, 2) == ExitCode.OK
+    assert builds(world) == {"a": "2", "b": "1", "c": "2"}
+    if is_renewed:
+        assert hold(world, "b") == ExitCode.OK
+    outcome = deploy(world, {"web": app(2) | {"user": "1000"}}, rollout=BY_SITE)
+    assert outcome == (ExitCode.OK if is_renewed else ExitCode.FAILURE)
+    assert starts_at(world, "b") == 1
+    assert hold(world, "b", "--off") == ExitCode.OK
+    assert set(builds(world).values()) == {"2"}

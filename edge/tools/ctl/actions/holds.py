@@ -1,112 +1,41 @@
-"""`edgectl rollout hold`: signs the current revision again, with one site's hold changed."""
+"""`edgectl rollout hold`: signs the revision on which a site stays, and no new revision."""
 
-from collections.abc import Collection, Sequence
-from contextlib import suppress
+from collections.abc import Iterator
 
+from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.documents import Deployment
+from edge.api.nodes import NodeRow
+from edge.documents import Deployment, SiteStop, schemas
 from edge.errors import ConfigError, TrustError
-from edge.model import Workload, control_labels
-from edge.names import workload_of
-from edge.tools.ctl.deploy import pipeline, submission
-from edge.tools.ctl.deploy.loading.request import DeployRequest
-from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.tools.ctl.deploy.revisions import held_sites, undo, wave_resolution
-from edge.tools.ctl.deploy.revisions.site_waves import RolloutDevice
+from edge.names import matches_site
+from edge.rollout.waves import wave_of
+from edge.tools.ctl.deploy.planning import site_stops
+from edge.tools.ctl.deploy.revisions import wave_resolution
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import not_found
 from edge.tools.ctl.rollout import current_revision, old_revisions
 from edge.tools.ctl.rollout.current_revision import CurrentRevision
 from edge.tools.ctl.waiting import loop
-from edge.tools.ctl.waiting.moves import FleetRows
-from edge.tools.ctl.waiting.site_stops import HoldReceived
+from edge.tools.ctl.waiting.site_holds import HoldApplied, HoldRows
+from edge.trust import authority
 from edge.util.text_utils import join_truncated
 
 
-def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> PreparedDeploy | None:
-    """Prepare the revision that holds a site on revision ``to``, or on the one that it runs.
+class PreparedHold(Struct, frozen=True, kw_only=True):
+    """A request to begin, move or end a site's hold, prepared but not yet signed."""
 
-    Returns None if the site is already held on that revision.
-    """
-    problem = f"cannot hold {name} at site {site}"
-    current = _fetch_current(fleet, name, problem)
-    base = current.effective
-    sites.require_site(fleet.snapshot.nodes(), site)
-    if not _is_settled(current):
-        _require_unreached(current, site, problem)
-    if not held_sites.site_workloads(base.workloads, site):
-        why = f"only workloads with `every` belong to a site, and `sites` must include {site}"
-        raise ConfigError(f"{problem}: {why}")
-    if site in base.held_sites and to in {None, base.held_sites[site]}:
-        return None
-    _require_no_failures_elsewhere(fleet, current, site, problem)
-    if to is None:
-        source = _fetch_source(fleet, current, _running_revision(fleet, current, site), site)
-    else:
-        source = _fetch_source(fleet, current, to, site)
-        if source.version == to:  # its own program, even if the site was held back from it
-            source = replace(source, workloads=held_sites.without_holds(source.workloads))
-    try:
-        workloads = held_sites.hold_site(base.workloads, source, site)
-    except ConfigError as error:
-        raise ConfigError(f"{problem}: {error}") from error
-    if current.is_done or current.is_rolled_back:
-        return _prepare(fleet, current, workloads, is_staged=to is not None)
-    newest = current.newest
-    draft = _prepare(fleet, current, workloads, is_staged=True, fallback=newest.fallback)
-    return submission.as_continuation(fleet, draft, newest)
+    current: CurrentRevision
+    order: SiteStop
+    is_new: bool
+    """False if the same order is in force, so that the command only waits."""
+    warnings: tuple[str, ...] = ()
 
 
-def submit_hold(
-    fleet: Fleet, draft: PreparedDeploy, site: str, to: int | None, timeout: float | None
-) -> None:
-    """Sign the revision that begins or ends a site's hold, and wait until it is in effect.
-
-    ``to`` is the value of ``--to``. Raises if the hold does not take effect. If the revision
-    continues an unfinished rollout, that may take weeks. Without ``to``, the function then waits
-    only until the site's devices have the revision, unless the site has updated meanwhile.
-    """
-    signed = draft.deployment
-    before = sites.replicas_at(fleet.snapshot.replicas(signed.name), site)
-    submission.sign_and_submit_deploy(fleet, draft)
-    if draft.continues_rollout and to is None:
-        hub = fleet.hub
-        name = signed.name
-        poller = loop.periodic(lambda: FleetRows(nodes=hub.nodes(), replicas=hub.replicas(name)))
-        rows = loop.wait(HoldReceived(deployment=signed, site=site), poller, timeout)
-        kept = {(each.slot, each.revision) for each in before}
-        after = sites.replicas_at(rows.replicas, site)
-        if all(e.revision in {0, signed.version} or (e.slot, e.revision) in kept for e in after):
-            fleet.ui.print_message(f"the rollout continues: `edgectl rollout watch {name}`")
-            return
-    submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=False, changed_site=site)
-
-
-def prepare_end_of_hold(fleet: Fleet, name: str, site: str) -> PreparedDeploy | None:
-    """Prepare the revision that ends a site's hold; return None if the site is not held.
-
-    If that revision fails and is rolled back, the site is held again.
-    """
-    problem = f"cannot end the hold of {name} at site {site}"
-    current = _fetch_current(fleet, name, problem)
-    if site not in current.effective.held_sites:
-        sites.require_site(fleet.snapshot.nodes(), site)
-        return None
-    if not _is_settled(current):
-        raise _rolling_out_error(current, problem, "is still rolling out")
-    _require_no_failures_elsewhere(fleet, current, site, problem)
-    workloads = held_sites.release_site(current.effective.workloads, site)
-    return _prepare(fleet, current, workloads, is_staged=True)
-
-
-def _fetch_current(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
-    """Fetch a deployment's newest revision, and the revision that is in effect.
-
-    Raises if this operator may not change the deployment. Also raises during a rollback, which a
-    new revision would interrupt. ``problem`` is the start of the error message.
-    """
+def prepare(fleet: Fleet, name: str, site: str, to: int | None, *, is_off: bool) -> PreparedHold:
+    """Prepare the order that holds a site on revision ``to``, or on the one that it runs."""
+    problem = f"cannot {'end the hold of' if is_off else 'hold'} {name} at site {site}"
     newest = fleet.snapshot.require_deployment(name)
     if newest not in fleet.permitted_deployments():
         advice = "ask an operator who may deploy it"
@@ -114,143 +43,102 @@ def _fetch_current(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
             "out-of-scope", f"{problem}: it is outside your permission scope; {advice}"
         )
     current = current_revision.fetch_current(fleet, newest)
-    phase = current.rollout.phase if current.rollout else "done"
-    if phase == "going-back":
-        state = f"revision {newest.version} is still being rolled back"
-        raise ConfigError(f"{problem}: {state}; wait with `edgectl rollout watch {name}`")
-    return current
-
-
-def _is_settled(current: CurrentRevision) -> bool:
-    return current.has_passed or current.is_rolled_back
-
-
-def _require_unreached(current: CurrentRevision, site: str, problem: str) -> None:
-    """Raise if an unfinished rollout has begun to update a site, which then runs two revisions.
-
-    A blue-green rollout that awaits its promotion counts for every site. ``problem`` is the start
-    of the error message.
-    """
-    newest = current.newest
-    if wave_resolution.awaits_promotion(newest, None):  # a third revision would replace one side
-        raise _rolling_out_error(current, problem, "is still rolling out")
-    local = held_sites.site_workloads(newest.workloads, site)
-    units = current.rollout.units if current.rollout else ()
-    for unit in (e for e in units if e.site == site and workload_of(e.slot) in local):
-        if newest.version in {unit.wanted, unit.version} and not (unit.proved or unit.waits_for):
-            raise _rolling_out_error(current, problem, "is being rolled out there")
-
-
-def _rolling_out_error(current: CurrentRevision, problem: str, state: str) -> ConfigError:
-    name = current.newest.name
-    advice = f"wait with `edgectl rollout watch {name}`, or run `edgectl rollout abort {name}`"
-    return ConfigError(f"{problem}: revision {current.newest.version} {state}; {advice}")
-
-
-def _require_no_failures_elsewhere(
-    fleet: Fleet, current: CurrentRevision, site: str, problem: str
-) -> None:
-    """Raise if the newest revision has failed at another site, and has not been rolled back.
-
-    Changing a hold signs a new revision, so that site would try the failed update again.
-    ``problem`` is the start of the error message.
-    """
-    if current.rollout is None or current.is_rolled_back:
-        return
-    name = current.newest.name
-    failed = {each.slot for each in current.rollout.units if each.bad}
-    rows = (each for each in fleet.snapshot.replicas(name) if each.slot in failed)
-    if others := join_truncated(sorted({each.site for each in rows} - {site, ""})):
-        why = f"revision {current.newest.version} has failed at {others}, which would try it again"
-        raise ConfigError(f"{problem}: {why}; deploy a working revision first")
+    before = site_stops.fetch_stops(fleet.snapshot, name).get(site)
+    if before and not site_stops.is_verified(fleet.snapshot, before):
+        advice = "run `edgectl operator countersign` first"
+        raise TrustError("not-authorised", f"{problem}: its order cannot be verified; {advice}")
+    held_at = before.held_at if before else 0
+    is_retired = is_off and (held_at or site in current.effective.held_sites)  # devices may be gone
+    devices = [] if is_retired else sites.require_site(fleet.snapshot.nodes(), site)
+    revision = 0 if is_off else to or held_at or _running_revision(fleet, current, site)
+    order = replace(site_stops.next_stop(fleet, newest, site, before), held_at=revision)
+    warnings = []
+    if revision and revision != held_at:
+        _check_devices(fleet, order, devices, problem)
+        warnings += _check_revision(fleet, newest, order, problem)
+        warnings += _canary_warnings(current, order, devices)
+    is_lapsed = before and authority.lapsed_signers(fleet.ledger, order.stream, fleet.now())
+    is_new = revision != held_at or bool(is_lapsed)
+    return PreparedHold(current=current, order=order, is_new=is_new, warnings=tuple(warnings))
 
 
 def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
-    """Return the revision that a site last reported, or the current one if it has run none."""
-    base = current.effective
-    local = held_sites.site_workloads(base.workloads, site)
-    rows = sites.replicas_at(fleet.snapshot.replicas(base.name), site)
-    running = {(e.revision, e.workload) for e in rows if e.workload in local and e.revision}
-    numbers = sorted({number for number, _ in running})
-    if numbers[1:] and _runs_oldest_programs(fleet, current, running, site):
-        numbers = numbers[:1]
-    if numbers[1:] or (current.is_rolled_back and current.newest.version in numbers):
-        state = f"runs revisions {join_truncated(map(str, numbers))}"
-        if not numbers[1:]:
-            state = f"last ran revision {numbers[0]}, which was rolled back"
-        raise ConfigError(f"cannot hold {base.name}: site {site} {state}; choose one with --to")
-    return numbers[0] if numbers else base.version
+    """Return the newest revision that has started at a site, or the current one if none has.
 
-
-def _runs_oldest_programs(
-    fleet: Fleet, current: CurrentRevision, running: Collection[tuple[int, str]], site: str
-) -> bool:
-    """Return whether a site that reports several revisions in effect runs only the oldest one.
-
-    That is so if each replica has the image and configuration that its workload has in the oldest
-    of those revisions. ``running`` has each replica's revision number and workload name.
-    """
-    numbers = sorted({number for number, _ in running})
-    sources = (_fetch_source(fleet, current, number, site) for number in numbers)
-    programs = {n: held_sites.site_programs(e, site) for n, e in zip(numbers, sources, strict=True)}
-    oldest = programs[numbers[0]]
-    return all(programs[number].get(name) == oldest.get(name) for number, name in running)
-
-
-def _fetch_source(fleet: Fleet, current: CurrentRevision, number: int, site: str) -> Deployment:
-    """Return the verified revision ``number``, from which a hold copies images and settings.
-
-    If the hub no longer has it, return a later revision in which ``site`` is held on ``number``,
-    because that contains the same images and settings. Raises if there is neither.
+    So a half-updated site finishes its update, and no old program opens migrated data. A revision
+    does not count if it is being rolled back, or awaits its blue-green promotion.
     """
     newest = current.newest
-    if number == newest.version:
-        return newest
+    rows = sites.replicas_at(fleet.snapshot.replicas(newest.name), site)
+    running = {min(row.revision, row.wanted or row.revision) for row in rows} - {0}
+    is_unpromoted = not current.is_done and wave_resolution.awaits_promotion(newest, None)
+    if current.is_rolled_back or is_unpromoted:
+        return max(running - {newest.version}, default=newest.fallback)
+    return max(running, default=newest.version)
+
+
+def _check_devices(fleet: Fleet, order: SiteStop, devices: list[NodeRow], problem: str) -> None:
+    """Raise if the hub or a device of the site cannot read the order.
+
+    UNTIL 0.8.0: that is release 0.6.0. A device on trial reports the schema of that release too.
+    """
+    required = schemas.required_schema(order)[0]
+    old = [each.name for each in devices if 0 < each.schema < required]
+    if fleet.snapshot.hub_info().schema < required:
+        old.insert(0, "the hub")
+    if old:
+        cause = f"release {schemas.OLDEST_RELEASE} cannot read a hold"
+        raise ConfigError(f"{problem}: {cause}; first finish the upgrade of {join_truncated(old)}")
+
+
+def _check_revision(fleet: Fleet, newest: Deployment, order: SiteStop, problem: str) -> list[str]:
+    """Raise if a site cannot be held on the order's revision; return the warnings about it."""
+    number = order.held_at
     rows = fleet.hub.revisions(newest.name)
-    if row := next((each for each in rows if each.version == number and not each.deleted), None):
-        if row.is_rolled_back:
-            fleet.ui.print_message(f"warning: revision {number} of {newest.name} was rolled back")
-        return old_revisions.fetch_revision(fleet, newest, number, rows)
-    kept = (each.version for each in rows if not each.deleted and each.version < newest.version)
-    for version in sorted(kept, reverse=True):
-        with suppress(TrustError):  # its signer may have left
-            later = old_revisions.fetch_revision(fleet, newest, version, rows)
-            if later.held_sites.get(site) == number:
-                return later
-    problem = f"cannot hold {newest.name} at site {site}: the hub has no revision {number}"
-    raise not_found(f"{problem}; pass --to with one from `edgectl rollout history {newest.name}`")
+    row = next((each for each in rows if each.version == number), None)
+    if row is None or any(each.deleted and each.version >= number for each in rows):
+        advice = f"pass --to with one from `edgectl rollout history {newest.name}`"
+        raise not_found(f"{problem}: the hub has no revision {number}; {advice}")
+    revision = newest
+    if number != newest.version:
+        revision = old_revisions.fetch_revision(fleet, newest, number, rows)
+    if not any(matches_site(each.sites, order.site) for each in revision.workloads):
+        raise ConfigError(f"{problem}: `sites` leaves the site out of revision {number}")
+    return [f"revision {number} of {newest.name} was rolled back"] if row.is_rolled_back else []
 
 
-def _prepare(
-    fleet: Fleet,
-    current: CurrentRevision,
-    workloads: tuple[Workload, ...],
-    *,
-    is_staged: bool,
-    fallback: int = 0,
-) -> PreparedDeploy:
-    """Plan a new revision with ``workloads``, in which a site's hold has been changed.
-
-    With ``is_staged``, it rolls out in waves and can be rolled back; otherwise it applies at once.
-    ``fallback`` is the number of its rollback target, or 0 for the usual one.
-    """
+def _canary_warnings(
+    current: CurrentRevision, order: SiteStop, devices: list[NodeRow]
+) -> Iterator[str]:
     newest = current.newest
-    base = current.effective
+    rollout = newest.rollout
+    if not (rollout and rollout.waves[1:]):
+        return
+    if all(wave_of(newest.name, rollout, each.name, each.site) for each in devices):
+        return
+    advice = f"deploy {newest.name} again to choose another"
+    if not (current.has_passed or current.is_rolled_back or order.held_at == newest.version):
+        yield f"{order.site} is the canary of revision {newest.version}, which may stall; {advice}"
+    elif newest.grant:
+        yield f"{order.site} is the canary of deploy keys, whose releases may stall; {advice}"
 
-    def apply_rollout(new: Deployment, devices: Sequence[RolloutDevice], target: int) -> Deployment:
-        inherited = replace(new, rollout=newest.rollout)
-        return undo.recompute_rollout_waves(
-            inherited, devices, (fallback or target) if is_staged else 0
-        )
 
-    request = DeployRequest(
-        name=newest.name,
-        workloads=tuple(map(control_labels.without_move_requests, workloads)),
-        together=base.together,
-        origins=base.origins,
-        apply_rollout=apply_rollout,
-        sets_holds=True,
-        is_forced=True,
-    )
-    fleet.snapshot.require_unchanged(newest, f"cannot sign {newest.name}")
-    return pipeline.prepare_deploy(fleet, request)
+def submit(fleet: Fleet, prepared: PreparedHold, timeout: float | None) -> None:
+    """Sign the order, and wait until the site's devices have obeyed it; raise if they do not."""
+    order = prepared.order
+    name = order.name
+    before = sites.replicas_at(fleet.snapshot.replicas(name), order.site)
+    if prepared.is_new:
+        fleet.submit(order)
+    stored = [e for e in fleet.ledger.newest(SiteStop).values() if e.stream == order.stream]
+    if not stored:
+        return  # the site was never held
+    hub = fleet.hub
+
+    def fetch() -> HoldRows:
+        nodes = hub.nodes()  # first, so that no status is older than a confirmation
+        rollout = None if order.held_at else hub.get_rollout_with_encrypted_logs(name)
+        return HoldRows(nodes=nodes, status=hub.status(name)[0], rollout=rollout)
+
+    unchanged = {(row.slot, row.revision) for row in before}
+    loop.wait(HoldApplied(order=stored[0], unchanged=unchanged), loop.periodic(fetch), timeout)

@@ -7,6 +7,7 @@ from edge.registry.access import login_secret_name
 from edge.tools.ctl.fleet import approval
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.tools.ctl.rollout.old_revisions import fetch_held
 from edge.tools.ctl.secrets import (
     eligibility,
     login_recipients,
@@ -34,12 +35,16 @@ def sync_secrets(
         fleet.ui.print_message(f"warning: skipped {name}: cannot verify it; deploy it again")
     selected = (deployments[deployment],) if deployment else fleet.permitted_deployments()
     parts = [] if deployment else [distributor.approve_pending_devices()]
+    selected = [*selected, *(held for each in selected for held in fetch_held(fleet, each))]
     parts += [distributor.seal_for_deployment(each) for each in selected]
     registries = login_recipients.registry_login_prefixes(selected)
     registry_logins.fetch_logins(fleet, registries)
     for registry in registries:
         parts.append(registry_logins.share_registry_login(distributor, registry, selected))
-    for part in parts:
+    submitted: set[str] = set()
+    for part in parts:  # two revisions of a deployment may need the same copy
+        part.documents = [each for each in part.documents if each.stream not in submitted]
+        submitted.update(each.stream for each in part.documents if isinstance(each, Secret))
         submit_secrets(fleet, part)
     return parts, unverified
 

@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterator
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.api.deployments import Status
 from edge.api.nodes import NodeRow
@@ -15,7 +16,7 @@ from edge.names import deployment_of, matches_site
 from edge.rollout.waves import wave_of
 from edge.runs import dependencies
 from edge.tools.ctl.deploy.planning import site_stops
-from edge.tools.ctl.deploy.revisions import held_sites, overrides, stopped_sites
+from edge.tools.ctl.deploy.revisions import overrides, stopped_sites
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.remote import targets
@@ -55,16 +56,17 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool) -> PreparedS
     devices = [] if is_retired else sites.require_site(fleet.snapshot.nodes(), site)
     name = target.partition("/")[2]
     is_verified = before is None or site_stops.is_verified(fleet.snapshot, before)
-    if name and not is_verified:
+    if before and (name or before.held_at) and not is_verified:
         advice = "run `edgectl operator countersign` first, or name the whole deployment"
         raise TrustError("not-authorised", f"{problem}: its stop cannot be verified; {advice}")
     try:
         change = stopped_sites.after_stop if is_stop else stopped_sites.after_start
-        document = site_stops.next_stop(fleet, newest, site, change(newest, site, before, name))
+        document = site_stops.next_stop(fleet, newest, site, before if is_verified else None)
+        document = replace(document, workloads=change(newest, site, before, name))
         _check_devices(document, devices if is_stop else [])
     except ConfigError as error:
         raise ConfigError(f"{problem}: {error}") from error
-    local = held_sites.site_workloads(newest.workloads, site)
+    local = stopped_sites.site_workloads(newest.workloads, site)
     inactive = sorted(selected.intersection(overrides.stopped_workloads(newest)))
     if inactive and not is_stop and before is None:
         advice = f"run `edgectl start {target}` without --site"

@@ -11,6 +11,7 @@ from edge.tools.ctl.apply import build_pins, fleet_file, folder, pins
 from edge.tools.ctl.apply.folder import ManifestFolder
 from edge.tools.ctl.apply.pins import ImagePins
 from edge.tools.ctl.build import hub_images
+from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.rollout import all_at_once, outcome
@@ -53,6 +54,7 @@ def _is_healthy(fleet: Fleet, deployment: Deployment) -> bool:
     hub = fleet.hub
     name = deployment.name
     status, _ = hub.status(name)
+    status = sites.without_held_sites(status) if status else None
     now = all_at_once.rollout_from_status(status, deployment.workloads) if status else None
     waves = hub.get_rollout_status(name)[0] if outcome.has_staged_rollout(deployment) else now
     if status is None or now is None or waves is None:

@@ -54,6 +54,7 @@ def _summarise(document: Document) -> Iterator[str]:  # noqa: C901 - one case fo
             yield f"failure timeout {seconds:g}s" if seconds else "automatic failure timeout"
         case documents.SiteStop():
             yield f"stopped: {join_truncated(document.workloads) or 'nothing'}"
+            yield f"held on revision {document.held_at}" if document.held_at else ""
         case documents.Integration():
             yield "enabled" if document.is_on else "disabled"
 

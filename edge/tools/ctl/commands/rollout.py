@@ -12,9 +12,10 @@ from edge.errors import EdgeError
 from edge.names import deployment_of
 from edge.restarts import secret_rotation
 from edge.status import rollout_status, rotation_status
-from edge.tools.ctl.actions import holds, rollouts
+from edge.tools.ctl.actions import holds, rollouts, stored_holds
 from edge.tools.ctl.build import origins
 from edge.tools.ctl.commands.shared import confirmation
+from edge.tools.ctl.deploy import submission
 from edge.tools.ctl.deploy.revisions import undo
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.hub.rollout_views import RolloutView
@@ -29,7 +30,7 @@ from edge.tools.ctl.options import (
 )
 from edge.tools.ctl.output import tables, terminal
 from edge.tools.ctl.output.exits import not_found
-from edge.tools.ctl.rollout import current_revision, old_revisions, outcome, rollout_text
+from edge.tools.ctl.rollout import old_revisions, outcome, rollout_text
 from edge.tools.ctl.rollout.control import RolloutAction
 from edge.tools.ctl.waiting import watch
 from edge.tools.ctl.waiting.deploy import RevisionStep, Rotation, Update
@@ -201,26 +202,30 @@ def hold(  # noqa: PLR0913 - one parameter for each option
     timeout: float | None,
     yes: bool,
 ) -> None:
-    """Keep one site on the images and configuration that it runs, through later deploys of NAME.
+    """Keep one site on the revision that it runs, through later deploys and rollbacks of NAME.
 
-    This signs a new revision. Exit codes are those of `edgectl deploy`.
+    A half-updated site is held on the newer revision. Exit codes are those of `edgectl deploy`.
     """
     if not site:
         raise click.UsageError("name the site with --site; `edgectl status` lists the held ones")
     if to and is_off:
         raise click.UsageError("use either --to or --off")
     with open_fleet(opts.context) as fleet:
-        if is_off:
-            draft = holds.prepare_end_of_hold(fleet, name, site)
-        else:
-            draft = holds.prepare_hold(fleet, name, site, to)
-        if draft:
+        prepared = holds.prepare(fleet, name, site, to, is_off=is_off)
+        signed = prepared.current.effective
+        held_at = prepared.order.held_at or None
+        for warning in prepared.warnings:
+            terminal.print_message(f"warning: {warning}")
+        if is_off and site in signed.held_sites:  # UNTIL 0.8.0
+            draft = stored_holds.prepare_release(fleet, prepared.current, site)
             confirmation.confirm_deploy(draft, is_yes=yes, is_wide=opts.is_wide)
-            holds.submit_hold(fleet, draft, site, to, timeout)
+            submission.sign_and_submit_deploy(fleet, draft)
+            submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=False)
             signed = draft.deployment
-        else:
-            signed = current_revision.fetch_current(fleet, fleet.ledger.deployments[name]).effective
-    held_at = signed.held_sites.get(site)
+        elif prepared.is_new:
+            action = f"Hold {name} on revision {held_at}" if held_at else f"End the hold of {name}"
+            terminal.confirm_or_abort(f"{action} at site {site}?", is_yes=yes)
+        holds.submit(fleet, prepared, timeout)
     state = f"held on revision {held_at}" if held_at else "not held"
     terminal.print_message(f"{name}: site {site} is {state}")
     opts.print_json({"name": name, "version": signed.version, "site": site, "held_at": held_at})

@@ -216,8 +216,7 @@ def _outdated_site_problem(
         if problem := outdated_sites.data_rename_problem(replaced, after, nodes, current):
             return problem
     # An old device that has joined since the deploy must not block a stop, a move or an undo.
-    adds_hold = before and after.held_sites.keys() - before.held_sites.keys()
-    if not (is_manifest or adds_hold or outdated_sites.needs_newer_schema(before, after)):
+    if not (is_manifest or outdated_sites.needs_newer_schema(before, after)):
         return ""
     hosts = {*planned.placement.places.values(), *current.values()}
     return outdated_sites.outdated_site_problem(after, nodes, hosts, voters)

@@ -9,10 +9,10 @@ from edge.documents import Control, Deployment, Document, Node
 from edge.errors import ConfigError
 from edge.names import NodeName
 from edge.tools.ctl.build import hub_images
-from edge.tools.ctl.deploy.planning import site_exceptions
+from edge.tools.ctl.deploy.planning import site_exceptions, site_stops
 from edge.tools.ctl.deploy.previews import busy_replicas
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.tools.ctl.deploy.revisions import held_sites, unchanged_waves
+from edge.tools.ctl.deploy.revisions import stored_holds, unchanged_waves
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.tools.ctl.secrets import approval_prompt, distribution, targets
@@ -81,7 +81,7 @@ def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
     """Upload the images that the hub lacks, and warn of missing ones that cannot be uploaded."""
     workloads = draft.deployment.workloads
     if draft.uploader is not None:
-        own = held_sites.without_holds(workloads)
+        own = stored_holds.without_holds(workloads)
         draft.uploader.upload(own, draft.before.workloads if draft.before else ())
         workloads = tuple(each for each in workloads if each.held)  # not from this manifest
     if hub_images.stored_platforms(workloads):
@@ -146,7 +146,7 @@ def _count_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> int:
     nodes = draft.impact_input.nodes
     changes = (each for each in draft.plan.changes if each.node in nodes)
     placed = [(each.workload, nodes[NodeName(each.node)].site) for each in changes]
-    is_staged = bool(new.fallback and placed)
+    is_staged = bool(new.fallback and (placed or site_stops.fetch_holds(fleet.snapshot, new.name)))
     if new.rollout and is_staged and not site_exceptions.has_canaries(fleet, new, placed):
         return len(new.rollout.waves) - 1
     if draft.running is None or new.name not in fleet.ledger.deployments:  # new or unverified
@@ -173,14 +173,13 @@ def report_missing_secrets(fleet: Fleet, draft: PreparedDeploy) -> None:
         fleet.ui.print_message(f"  waiting for secret {title}: run `{command}`")
 
 
-def wait_for_deploy(  # noqa: PLR0913 - three are options of the steps
+def wait_for_deploy(
     fleet: Fleet,
     draft: PreparedDeploy,
     timeout: float | None,
     *,
     allow_unplaced: bool,
     explained: Collection[str] = (),
-    changed_site: str = "",
 ) -> Status:
     """Wait until a submitted deploy has succeeded; raise on any other outcome.
 
@@ -193,7 +192,6 @@ def wait_for_deploy(  # noqa: PLR0913 - three are options of the steps
         is_new=draft.plan.is_new_version,
         before=draft.before,
         explained=explained,
-        changed_site=changed_site,
         switched=draft.plan.switched_workloads,
     )
     status = watch.wait_for_revision(fleet, steps, timeout, is_verbose=fleet.is_verbose)

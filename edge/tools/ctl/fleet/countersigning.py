@@ -117,7 +117,9 @@ class Review(Struct, frozen=True, kw_only=True):
                 return f"maintenance of site {document.site}: until {until}"
             case SiteStop():
                 stopped = ", ".join(document.workloads) or "none"
-                return f"stopped workloads of {document.name} at site {document.site}: {stopped}"
+                held = f"; held on revision {document.held_at}" if document.held_at else ""
+                place = f"{document.name} at site {document.site}"
+                return f"stopped workloads of {place}: {stopped}{held}"
             case SettingsDocument():
                 return _describe_settings(document)
             case Control():

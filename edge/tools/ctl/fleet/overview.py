@@ -174,8 +174,10 @@ def _next_steps(problems: Iterable[Problem]) -> tuple[str, ...]:
 
 
 def _held_sites(rows: FleetRows) -> Iterator[HeldSite]:
+    ordered = rows.ledger.holds
     for name, newest in sorted(rows.ledger.deployments.items()):
-        for site, revision in rows.effective.get(name, newest).held_sites.items():
+        holds = rows.effective.get(name, newest).held_sites | ordered.get(name, {})
+        for site, revision in sorted(holds.items()):
             yield HeldSite(deployment=name, site=site, revision=revision)
 
 

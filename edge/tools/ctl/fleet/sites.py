@@ -2,6 +2,9 @@
 
 from collections.abc import Collection, Iterable
 
+from msgspec.structs import replace
+
+from edge.api.deployments import Status
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.names import site_and_number
 from edge.tools.ctl.output.exits import not_found
@@ -28,3 +31,14 @@ def require_site(nodes: Collection[NodeRow], site: str) -> list[NodeRow]:
 def replicas_at(rows: Iterable[ReplicaRow], site: str) -> tuple[ReplicaRow, ...]:
     """Return the replicas on a site's devices, and those of the site that have no device."""
     return tuple(each for each in rows if (each.site or site_and_number(each.slot)[0]) == site)
+
+
+def without_held_sites(status: Status) -> Status:
+    """Return a deployment's status without the sites that a hold keeps on an older revision."""
+    held = (site for site, revision in status.held_sites.items() if revision != status.version)
+    slots = {row.slot for site in held for row in replicas_at(status.replicas, site)}
+    return replace(
+        status,
+        replicas=tuple(each for each in status.replicas if each.slot not in slots),
+        unplaced=tuple(each for each in status.unplaced if each.slot not in slots),
+    )

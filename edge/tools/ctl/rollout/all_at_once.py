@@ -135,6 +135,8 @@ def is_decided(status: Status, workloads: Sequence[Workload]) -> bool:
     unassigned = {row.slot for row in status.replicas if not row.node}
     if unassigned - {each.slot for each in status.unplaced}:
         return False  # a strict replica is between two devices
+    if status.held_sites:
+        return True  # a workload may be meant only for those sites
     placed = [workload_of(each.slot) for each in status.expected]
     failed = [each.workload for each in status.unplaced]
     return all(

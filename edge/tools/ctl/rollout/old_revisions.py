@@ -10,11 +10,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from msgspec import structs
+
 from edge import trust
 from edge.api.deployments import Revision
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment, Tombstone
+from edge.documents.operator_signed import stop_stream
 from edge.errors import RequestError, TrustError
+from edge.names import matches_site
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.trust import Head, Ledger, Refused, grants
 
@@ -105,6 +109,26 @@ def fetch_lagging(
         with suppress(RequestError, TrustError):  # a deploy preview works without it
             revision = fetch_revision(fleet, revision, number, stored)
             yield revision
+
+
+def fetch_held(fleet: Fleet, newest: Deployment) -> Iterator[Deployment]:
+    """Yield the old revisions on which sites are held, each limited to the sites that run it.
+
+    A revision that cannot be loaded is skipped.
+    """
+    holds = fleet.snapshot.documents(stop_stream(newest.name, "")).holds.get(newest.name, {})
+    numbers = set(holds.values()) - {newest.version}
+    stored = fleet.hub.revisions(newest.name) if numbers else ()
+    for number in sorted(numbers):
+        with suppress(RequestError, TrustError):
+            revision = fetch_revision(fleet, newest, number, stored)
+            held = [site for site, each in holds.items() if each == number]
+            workloads = tuple(
+                structs.replace(workload, sites=sites)
+                for workload in revision.workloads
+                if (sites := tuple(e for e in held if matches_site(workload.sites, e)))
+            )
+            yield structs.replace(revision, workloads=workloads)
 
 
 def verify_ancestor(

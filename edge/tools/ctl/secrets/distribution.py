@@ -19,6 +19,7 @@ from edge.tools.ctl.fleet import approval, rejections
 from edge.tools.ctl.fleet.approval import EnrolledDevice
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
+from edge.tools.ctl.rollout import old_revisions
 from edge.tools.ctl.secrets import approval_prompt, recipients, sealed, sharing, targets
 from edge.tools.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility, ValueRecipients
 from edge.tools.ctl.secrets.sealed import PlainSecret
@@ -177,6 +178,7 @@ class SecretDistributor(Struct, kw_only=True):
             names = [_short_name(value.name) for value in values]
             self.holders.prompt_for_recipients(deployment, names)
             needed = self.holders.recipients_by_value(deployment, secret_values.secret_of(names[0]))
+            self._add_held_sites(deployment, secret_values.secret_of(names[0]), needed)
             changes.notes += self._add_offline_standbys(deployment, values, needed)
         for value in values:
             own = needed.get(value.name, ValueRecipients())
@@ -184,6 +186,15 @@ class SecretDistributor(Struct, kw_only=True):
             changes.extend(self.share_with_missing_recipients(value, own.devices))
         changes.notes += describe_copies(changes.documents)
         return changes
+
+    def _add_held_sites(
+        self, deployment: Deployment, secret: str, needed: dict[str, ValueRecipients]
+    ) -> None:
+        """Add the devices that need a secret for the revision on which their site is held."""
+        for revision in old_revisions.fetch_held(self._fleet, deployment):
+            for name, held in self.holders.recipients_by_value(revision, secret).items():
+                devices = needed.setdefault(name, ValueRecipients()).devices
+                devices += [each for each in held.devices if each not in devices]
 
     def _add_offline_standbys(
         self,

@@ -71,8 +71,6 @@ class Update(RevisionStep, kw_only=True):
     view: RolloutView | None = None
     """The rollout as last seen."""
     allow_unplaced: bool = False
-    changed_site: str = ""
-    """The only site that the revision changes, if any. Offline devices elsewhere do not count."""
     moved_slot: str = ""
     """The replica that the revision only moves, if any. Sick devices elsewhere do not count."""
     switched: Collection[tuple[str, str]] = ()
@@ -107,6 +105,7 @@ class Update(RevisionStep, kw_only=True):
                 if names := join_truncated(result.waiting):
                     notices.append(f"  offline devices will update on reconnecting: {names}")
                 notices += (f"  {line}" for line in rollout_text.format_delays(view))
+                notices += _held_site_notices(rows.status)
                 if isinstance(result, outcome.RolloutDone) and result.remark:
                     notices.append(f"  {result.remark}")
                 end = self._check_finished(view, rows.status, elapsed)
@@ -131,6 +130,7 @@ class Update(RevisionStep, kw_only=True):
         passed = f"{sum(each.proved for each in view.units)}/{len(view.units)} replicas"
         summary = f"{view.name}: revision {view.version} deployed to {passed}; the others follow"
         notices = [f"  {line}" for line in rollout_text.format_delays(view)]
+        notices += _held_site_notices(status)
         notices += outcome.ignored_rule_warnings(view)
         notices += _fired_rule_warnings(self.deployment, status)
         return Progress("done", summary, notices=[*outcome.unverified_warnings(view), *notices])
@@ -233,9 +233,6 @@ class Update(RevisionStep, kw_only=True):
                 or rollout.phase in HALTED_PHASES
             ):
                 return rollout
-        if site := self.changed_site:
-            awaited = (e for e in status.replicas if e.state != "unknown" or e.site == site)
-            status = replace(status, replicas=tuple(awaited))
         if self.tracker:
             return self.tracker.review(status, elapsed)
         return all_at_once.rollout_from_status(status, self.deployment.workloads)
@@ -255,7 +252,7 @@ class Update(RevisionStep, kw_only=True):
         if self.is_staged:  # the bake time has checked the standbys
             if outage := self._await_switched(view) or self._await_leaders(status, elapsed):
                 return outage
-        elif waits := list(_election_waits(self.deployment, status, self.changed_site)):
+        elif waits := list(_election_waits(self.deployment, status)):
             return Progress("running", lines=waits)
         if self.tracker is None:
             return Progress("done", outcome.format_rollout_success(view))
@@ -286,7 +283,6 @@ class Update(RevisionStep, kw_only=True):
         outages = {
             f"{row.full_workload_name} at {row.site}: {condition.values.get('problem', '')}"
             for row in status.replicas
-            if self.changed_site in {"", row.site}
             if (condition := conditions.find(row, conditions.NOT_READY, conditions.NO_SERVICE))
         }
         if not outages:
@@ -361,10 +357,10 @@ def _has_no_deadline(row: ReplicaRow) -> bool:
     return conditions.delay_code(row) == conditions.BUSY_HOLD and row.state != "unknown"
 
 
-def _election_waits(deployment: Deployment, status: Status, site: str) -> Iterator[str]:
+def _election_waits(deployment: Deployment, status: Status) -> Iterator[str]:
     """Yield a status line for each online site whose leader or standbys are not ready."""
     electing = {each.name for each in deployment.workloads if each.leader}
-    replicas = (e for e in status.replicas if e.workload in electing and site in {"", e.site})
+    replicas = (e for e in status.replicas if e.workload in electing)
     for group in leadership.group_by_site(e for e in replicas if not conditions.is_paused(e)):
         online = [row for row in group if row.state != "unknown"]
         state = leadership.read_leadership(group)
@@ -373,6 +369,12 @@ def _election_waits(deployment: Deployment, status: Status, site: str) -> Iterat
             yield f"{subject}: {state.summary}"
         elif behind := [row.node for row in online if not leadership.is_current(row, state)]:
             yield f"{subject}: waiting for the standby on {join_truncated(behind)}"
+
+
+def _held_site_notices(status: Status) -> Iterator[str]:
+    held = (f"{site} (revision {number})" for site, number in status.held_sites.items())
+    if names := join_truncated(held):
+        yield f"  held sites were not updated: {names}"
 
 
 def _exclusivity_warnings(status: Status) -> list[str]:
@@ -431,11 +433,8 @@ class Scheduling(RevisionStep, kw_only=True):
 class Election(RevisionStep, kw_only=True):
     """Waits until each online site has a ready leader, and its standbys could take over."""
 
-    changed_site: str = ""
-    """As in `Update`."""
-
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
-        lines = list(_election_waits(self.deployment, rows.status, self.changed_site))
+        lines = list(_election_waits(self.deployment, rows.status))
         return Progress("running" if lines else "done", lines=lines)
 
     @property
@@ -578,7 +577,6 @@ def deploy_steps(  # noqa: PLR0913 - three are flags
     is_new: bool = False,
     before: Deployment | None = None,
     explained: Collection[str] = (),
-    changed_site: str = "",
     moved_slot: str = "",
     switched: Collection[tuple[str, str]] = (),
 ) -> list[RevisionStep]:
@@ -589,14 +587,13 @@ def deploy_steps(  # noqa: PLR0913 - three are flags
             deployment=deployment,
             tracker=tracker,
             allow_unplaced=allow_unplaced,
-            changed_site=changed_site,
             moved_slot=moved_slot,
             switched=switched,
         ),
         Scheduling(deployment=deployment, allow_unplaced=allow_unplaced, explained=explained),
     ]
     if any(each.leader for each in deployment.workloads):
-        steps.append(Election(deployment=deployment, changed_site=changed_site))
+        steps.append(Election(deployment=deployment))
     is_handover = before is not None and before.scope != deployment.scope
     if (is_compose or is_handover) and secret_rotation.services_with_secrets(deployment):
         # The replicas of an unchanged revision may fail until they have a corrected value.

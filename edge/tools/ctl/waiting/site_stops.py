@@ -1,4 +1,4 @@
-"""The rules for the success of `edgectl stop --site`, `start --site` and `rollout hold`."""
+"""The rules for the success of `edgectl stop --site` and `start --site`."""
 
 from collections.abc import Collection
 
@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
-from edge.documents import Deployment, SiteStop, schemas
+from edge.documents import SiteStop, schemas
 from edge.model import conditions
 from edge.names import matches_site
 from edge.runs import dependencies
@@ -197,30 +197,3 @@ class SiteStarted(_SiteStep, kw_only=True):
     @property
     def default_timeout(self) -> float:
         return self._start_timeout(self.workloads)
-
-
-class HoldReceived(Operation[FleetRows], kw_only=True):
-    """Waits until a site's devices have received the revision that holds the site.
-
-    From then on, they refuse the previous revision, whose rollout would have updated them.
-    """
-
-    deployment: Deployment
-    site: str
-
-    def progress(self, rows: FleetRows, _elapsed: float, /) -> Progress:
-        stream = self.deployment.stream
-        hosts = {each.node for each in sites.replicas_at(rows.replicas, self.site)}
-        behind = (
-            row.name
-            for row in rows.nodes
-            if row.name in hosts or (row.site == self.site and row.reporting and stream in row.held)
-            if row.state != "revoked" and row.held.get(stream, 0) < self.deployment.version
-        )
-        if names := join_truncated(sorted(behind)):
-            return Progress("running", lines=[f"waiting for {names} to confirm the hold"])
-        return Progress("done")
-
-    @property
-    def subject(self) -> str:
-        return f"the hold of {self.deployment.name} at site {self.site}"

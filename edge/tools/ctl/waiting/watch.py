@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from edge.api.deployments import Status
 from edge.errors import RequestError
 from edge.status.rollout_status import describe_switches
+from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.hub.api import HubClient
 from edge.tools.ctl.hub.rollout_views import RolloutView
@@ -89,6 +90,12 @@ class _RevisionWatch:
         return bool(self.steps.remaining) and self.steps.remaining[0] is self._update
 
     def fetch(self, etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
+        rows, etag = self._fetch_rows(etag, wait)
+        if rows and rows.status.held_sites:
+            rows = DeploymentRows(sites.without_held_sites(rows.status), rows.rollout)
+        return rows, etag
+
+    def _fetch_rows(self, etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
         name = self.deployment.name
         if self.deployment.has_default_rollout and self.is_updating:
             return self._fetch_default_rollout(etag, wait)

@@ -4,7 +4,7 @@ Placement is predicted with the hub's own scheduler, as if all secrets were deli
 encrypted secrets are signed here.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -13,10 +13,16 @@ from edge import placement
 from edge.documents import Deployment
 from edge.errors import RequestError, TrustError
 from edge.model import Workload
-from edge.names import NodeName, Slot
+from edge.names import NodeName, Slot, site_and_number
 from edge.placement import NodeView, Placement, replica_counts
 from edge.tools.ctl.deploy.loading.request import DeployRequest
-from edge.tools.ctl.deploy.planning import job_runs, next_revision, permissions, secret_changes
+from edge.tools.ctl.deploy.planning import (
+    job_runs,
+    next_revision,
+    permissions,
+    secret_changes,
+    site_stops,
+)
 from edge.tools.ctl.deploy.revisions import port_conflicts, wave_resolution
 from edge.tools.ctl.deploy.revisions.port_conflicts import SitePortConflict
 from edge.tools.ctl.failover import initial_voters
@@ -112,6 +118,8 @@ def _schedule(
     conflicts = _site_conflicts(fleet.snapshot.deployments().values(), inputs)
     if is_new:
         permissions.check_site_ports(deployment, scope_change.scope_limits(fleet), conflicts)
+    held = site_stops.fetch_holds(fleet.snapshot, deployment.name) if before else {}
+    placed, where = _without_sites(placed, where, views, held)
     return PlannedRevision(
         deployment=deployment,
         before=before,
@@ -126,6 +134,25 @@ def _schedule(
         failover=failover,
         site_conflicts=conflicts,
     )
+
+
+def _without_sites(
+    placed: Placement,
+    current: Mapping[Slot, NodeName],
+    views: Sequence[NodeView],
+    held: Container[str],
+) -> tuple[Placement, dict[Slot, NodeName]]:
+    """Return the next and the present placement without the held sites, where nothing changes."""
+    nodes = {view.name for view in views if view.site in held}
+    kept = {slot for slot, node in current.items() if node in nodes}
+
+    def is_held(slot: Slot) -> bool:
+        return slot in kept or site_and_number(slot)[0] in held or slot.partition("@")[2] in nodes
+
+    places = {e: node for e, node in placed.places.items() if not (e in kept or node in nodes)}
+    unplaced = tuple(each for each in placed.unplaced if not is_held(each.slot))
+    others = {slot: node for slot, node in current.items() if slot not in kept}
+    return msgspec.structs.replace(placed, places=places, unplaced=unplaced), others
 
 
 def _other_running_revisions(fleet: Fleet, name: str, rows: FleetStatus) -> Iterator[Deployment]:

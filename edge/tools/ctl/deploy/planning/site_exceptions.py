@@ -9,7 +9,7 @@ from edge.documents import Deployment, SiteStop
 from edge.errors import ConfigError, RequestError, TrustError
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.deploy.planning import site_stops
-from edge.tools.ctl.deploy.revisions import held_sites, overrides, stopped_sites
+from edge.tools.ctl.deploy.revisions import stopped_sites, stored_holds
 from edge.tools.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.rollout import current_revision
@@ -17,7 +17,10 @@ from edge.util.text_utils import join_truncated
 
 
 def with_holds(fleet: Fleet, request: DeployRequest) -> DeployRequest:
-    """Return a deploy request with the current site holds (`edgectl rollout hold`) added."""
+    """Return a deploy request with the holds that are stored in the current revision.
+
+    A hold is left out once an order has replaced it. UNTIL 0.8.0: only release 0.6.0 stores holds.
+    """
     if request.sets_holds:
         return request
     newest = fleet.snapshot.newest_revision(request.name)
@@ -25,15 +28,17 @@ def with_holds(fleet: Fleet, request: DeployRequest) -> DeployRequest:
     source = _revision_in_force(fleet, newest) if newest and is_verified else newest
     ends_holds = request.is_as_written and not (is_verified or request.is_temporary)
     if source is None or not source.held_sites or ends_holds:
-        return replace(request, workloads=held_sites.without_holds(request.workloads))
+        return replace(request, workloads=stored_holds.without_holds(request.workloads))
+    if not (is_verified or request.is_dry):  # a stolen key may have chosen the held images
+        problem = f"revision {source.version} cannot be verified, and it holds a site"
+        advice = "run `edgectl operator countersign`, or end its holds with --as-written"
+        raise TrustError("not-authorised", f"cannot deploy {source.name}: {problem}; {advice}")
+    for site in site_stops.fetch_holds(fleet.snapshot, request.name):
+        source = replace(source, workloads=stored_holds.release_site(source.workloads, site))
     try:
-        held = replace(request, workloads=held_sites.carry_holds(source, request.workloads))
+        return replace(request, workloads=stored_holds.carry_holds(source, request.workloads))
     except ConfigError as error:
-        advice = "" if is_verified else "; --as-written ends all holds of an unverified revision"
-        raise ConfigError(f"cannot deploy {request.name}: {error}{advice}") from error
-    if not (is_verified or request.is_dry):
-        _confirm_unverified_holds(fleet, source, request)
-    return held
+        raise ConfigError(f"cannot deploy {request.name}: {error}") from error
 
 
 def _revision_in_force(fleet: Fleet, newest: Deployment) -> Deployment:
@@ -48,30 +53,11 @@ def _revision_in_force(fleet: Fleet, newest: Deployment) -> Deployment:
     return newest
 
 
-def _confirm_unverified_holds(fleet: Fleet, source: Deployment, request: DeployRequest) -> None:
-    """Ask the user to review the site holds of a revision whose signature cannot be verified.
-
-    A stolen key may have signed them, so ``--yes`` does not skip the review.
-    """
-    sites = join_truncated(source.held_sites)
-    problem = f"revision {source.version} cannot be verified, and it holds {sites}"
-    if not fleet.ui.is_interactive():
-        advice = "deploy from a terminal to review and keep the holds; --as-written ends them"
-        raise TrustError("not-authorised", f"cannot deploy {source.name}: {problem}; {advice}")
-    fleet.ui.print_message(f"{source.name}: {problem}. They differ from the manifest in this:")
-    for line in held_sites.describe_programs(source, request.workloads):
-        fleet.ui.print_message(f"  {line}")
-    if not fleet.ui.confirm("Sign these programs, and keep the holds?"):
-        raise ConfigError(
-            f"cannot deploy {source.name}: not confirmed; --as-written ends the holds"
-        )
-
-
 def current_stops(fleet: Fleet, name: str) -> dict[str, SiteStop]:
     """Return a deployment's stop orders by site, except those from before a deletion."""
     newest = fleet.snapshot.newest_revision(name)
-    if newest is None or not any(overrides.start_workload(e).every for e in newest.workloads):
-        return {}  # saves most deploys a request
+    if newest is None:
+        return {}
     return site_stops.fetch_stops(fleet.snapshot, name)
 
 
@@ -105,13 +91,16 @@ def has_canaries(fleet: Fleet, revision: Deployment, placed: Iterable[tuple[str,
 def _can_test(revision: Deployment, name: str, site: str, stops: Mapping[str, SiteStop]) -> bool:
     workload = revision.workloads_by_name[name]
     is_stopped = bool(workload.every) and site in stops and stops[site].includes(name)
-    return not (is_stopped or workload.held_program(site))
+    is_held = site in stops and stops[site].held_at > 0
+    return not (is_stopped or is_held or workload.held_program(site))
 
 
 def check_stops(fleet: Fleet, before: Deployment | None, after: Deployment) -> None:
     """Raise if a new revision conflicts with a site's `edgectl stop --site`."""
     for site, stop in current_stops(fleet, after.name).items():
-        if problem := stopped_sites.revision_problem(before or after, after, stop):
+        if not stop.held_at and (
+            problem := stopped_sites.revision_problem(before or after, after, stop)
+        ):
             advice = f"run `edgectl start {after.name} --site {site}` first"
             raise ConfigError(f"cannot deploy {after.name}: {problem}; {advice}")
 
@@ -129,16 +118,16 @@ def stop_documents(
         return
     for site, stop in site_stops.fetch_stops(fleet.snapshot, after.name).items():
         if before is None:
-            yield site_stops.next_stop(fleet, after, site, ())
+            yield site_stops.next_stop(fleet, after, site)
         elif site_stops.is_verified(fleet.snapshot, stop):  # the others await a countersignature
-            yield site_stops.next_stop(fleet, after, site, stop.workloads)
+            yield site_stops.next_stop(fleet, after, site, stop)
 
 
 def describe_exceptions(fleet: Fleet, revision: Deployment) -> Iterator[str]:
     """Yield the notes that name a revision's held sites and its stopped sites."""
-    held = (f"{site} (revision {number})" for site, number in revision.held_sites.items())
-    if names := join_truncated(held):
-        yield f"held sites keep their images and configuration: {names}"
     stops = current_stops(fleet, revision.name).values()
-    if names := join_truncated(map(stopped_sites.describe_stop, stops)):
+    holds = revision.held_sites | {each.site: each.held_at for each in stops if each.held_at}
+    if names := join_truncated(f"{site} (revision {number})" for site, number in holds.items()):
+        yield f"held sites are not updated: {names}"
+    if names := join_truncated(map(stopped_sites.describe_stop, (e for e in stops if e.workloads))):
         yield f"stopped sites stay stopped: {names}"

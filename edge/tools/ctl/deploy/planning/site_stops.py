@@ -1,5 +1,7 @@
 """Fetches the documents of `edgectl stop --site`, and builds their next versions."""
 
+from msgspec.structs import replace
+
 from edge.documents import Deployment, SiteStop
 from edge.documents.operator_signed import stop_stream
 from edge.tools.ctl.fleet import rejections
@@ -21,7 +23,12 @@ def fetch_stops(snapshot: Snapshot, name: str) -> dict[str, SiteStop]:
         for each in (*ledger.newest(SiteStop).values(), *unverified)
         if isinstance(each, SiteStop) and each.name == name
     }
-    return {site: stop for site, stop in sorted(newest.items()) if stop.workloads}
+    return {site: stop for site, stop in sorted(newest.items()) if stop.workloads or stop.held_at}
+
+
+def fetch_holds(snapshot: Snapshot, name: str) -> dict[str, int]:
+    """Return the revision of each site under `edgectl rollout hold`."""
+    return {site: e.held_at for site, e in fetch_stops(snapshot, name).items() if e.held_at}
 
 
 def is_verified(snapshot: Snapshot, stop: SiteStop) -> bool:
@@ -29,18 +36,14 @@ def is_verified(snapshot: Snapshot, stop: SiteStop) -> bool:
 
 
 def next_stop(
-    fleet: Fleet, deployment: Deployment, site: str, workloads: tuple[str, ...]
+    fleet: Fleet, deployment: Deployment, site: str, before: SiteStop | None = None
 ) -> SiteStop:
-    """Return the unsigned order that leaves exactly these workloads stopped at a site.
+    """Return a site's next order, unsigned; it repeats ``before``, or is empty without that.
 
     Call `fetch_stops` first, so that the order's version is higher than that of the previous one.
     """
-    return SiteStop(
-        fleet=deployment.fleet,
-        name=deployment.name,
-        site=site,
-        version=fleet.store.next_document_version(stop_stream(deployment.name, site)),
-        issued_at=fleet.now(),
-        workloads=workloads,
-        scope=deployment.scope,
+    version = fleet.store.next_document_version(stop_stream(deployment.name, site))
+    base = before or SiteStop(
+        fleet=deployment.fleet, name=deployment.name, site=site, version=version, issued_at=0
     )
+    return replace(base, version=version, issued_at=fleet.now(), scope=deployment.scope)

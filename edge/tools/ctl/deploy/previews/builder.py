@@ -36,7 +36,7 @@ from edge.tools.ctl.deploy.previews.plan import (
     without_compose_defaults,
 )
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.tools.ctl.deploy.revisions import held_sites, leader_rules, overrides, wave_resolution
+from edge.tools.ctl.deploy.revisions import leader_rules, overrides, wave_resolution
 from edge.tools.ctl.failover import prediction
 from edge.tools.ctl.fleet import device_rows
 from edge.tools.ctl.fleet.fleet import Fleet
@@ -66,7 +66,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         warnings=(
             *plan.warnings,
             *wave_resolution.failing_target_warnings(deployment, staged_rows),
-            *_old_program_warnings(planned, plan),
+            *service_renames.lost_name_warnings(planned.running, deployment, plan.changes),
             *leader_rules.architecture_warnings(deployment, planned.scheduling.nodes),
         ),
         voters=planned.failover.voters,
@@ -176,19 +176,6 @@ def _add_client_advice(
     addresses = {site: each.address for site, each in networks.items()}
     addresses.update(request.addresses)
     return lan_clients.add_client_advice(plan, movable, addresses, is_compose=request.is_compose)
-
-
-def _old_program_warnings(planned: PlannedRevision, plan: DeployPlan) -> tuple[str, ...]:
-    """Return the warnings about replicas that go on running their old image and settings.
-
-    These are the callers of a renamed service until their own update, and the replicas at held
-    sites.
-    """
-    deployment = planned.deployment
-    return (
-        *service_renames.lost_name_warnings(planned.running, deployment, plan.changes),
-        *held_sites.shared_change_warnings(planned.running or deployment, deployment),
-    )
 
 
 def _impact_input(fleet: Fleet, request: DeployRequest, planned: PlannedRevision) -> ImpactInput:

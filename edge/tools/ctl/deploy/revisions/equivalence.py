@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from edge.documents import Deployment
 from edge.model import Workload, control_labels
 from edge.placement import colocation
-from edge.tools.ctl.deploy.revisions import finished_jobs, held_sites, overrides, wave_resolution
+from edge.tools.ctl.deploy.revisions import finished_jobs, overrides, stored_holds, wave_resolution
 
 
 def is_revision_unchanged(before: Deployment | None, after: Deployment) -> bool:
@@ -34,5 +34,5 @@ def has_same_workloads(deployed: Deployment, request: colocation.Request) -> boo
 
 
 def _as_written(workloads: Sequence[Workload]) -> list[Workload]:
-    unmoved = map(control_labels.without_move_requests, held_sites.without_holds(workloads))
+    unmoved = map(control_labels.without_move_requests, stored_holds.without_holds(workloads))
     return list(map(overrides.without_overrides, unmoved))

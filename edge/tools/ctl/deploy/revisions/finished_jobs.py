@@ -13,7 +13,7 @@ from edge.documents import Deployment
 from edge.model import Workload, control_labels
 from edge.rollout import replacement
 from edge.runs import dependencies
-from edge.tools.ctl.deploy.revisions import held_sites, overrides
+from edge.tools.ctl.deploy.revisions import overrides
 
 SITE_EXCEPTIONS_MAX = 16
 """The most sites with a label of their own; a workload has at most 64 labels."""
@@ -78,10 +78,12 @@ def has_same_programs(old: Deployment, new: Deployment, site: str = "") -> bool:
 
 def _programs(revision: Deployment, site: str) -> dict[str, Workload]:
     """Return each workload as a site runs it, without its failover settings."""
-    programs = held_sites.site_programs(revision, site) if site else {}
     return {
         name: replace(
-            each.with_program(programs.get(name)), failover="none", lease=0.0, rejoin="keep_longest"
+            each.with_program(each.held_program(site)),
+            failover="none",
+            lease=0.0,
+            rejoin="keep_longest",
         )
         for name, each in revision.workloads_by_name.items()
     }

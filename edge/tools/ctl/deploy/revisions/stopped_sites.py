@@ -1,14 +1,21 @@
 """Which workloads `edgectl stop --site` and `start --site` leave stopped at a site."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from edge.documents import Deployment, SiteStop
 from edge.documents.operator_signed import ALL_WORKLOADS
 from edge.errors import ConfigError
 from edge.model import Workload
+from edge.names import matches_site
 from edge.runs import dependencies
-from edge.tools.ctl.deploy.revisions import held_sites
+from edge.tools.ctl.deploy.revisions import overrides
 from edge.util.text_utils import join_truncated
+
+
+def site_workloads(workloads: Sequence[Workload], site: str) -> dict[str, Workload]:
+    """Return the per-site and per-device workloads that may run at a site, even stopped ones."""
+    local = (each for each in workloads if matches_site(each.sites, site))
+    return {each.name: each for each in local if overrides.start_workload(each).every}
 
 
 def after_stop(
@@ -19,7 +26,7 @@ def after_stop(
     An empty ``name`` stops all of them. ``before`` is the site's current stop order, if any. Raises
     `ConfigError` if the workload does not belong to the site, or a running one needs it.
     """
-    local = held_sites.site_workloads(deployment.workloads, site)
+    local = site_workloads(deployment.workloads, site)
     if not local or (name and name not in local):
         why = f"only workloads with `every` belong to a site, and `sites` must include {site}"
         raise ConfigError(f"{why}; without --site, it stops everywhere")
@@ -39,7 +46,7 @@ def after_start(
         return ()
     if not before.includes(name):
         return before.workloads
-    local = held_sites.site_workloads(deployment.workloads, site)
+    local = site_workloads(deployment.workloads, site)
     stopped = {each for each in local if before.includes(each)} - {name}
     needs = dependencies.direct_dependencies(local[name]) if name in local else ()
     if needed := join_truncated(sorted(stopped.intersection(each.workload for each in needs))):
@@ -62,8 +69,8 @@ def revision_problem(before: Deployment, after: Deployment, stop: SiteStop) -> s
     It conflicts if it could start a stopped workload again, as by renaming it. It also conflicts if
     a running workload would depend on a stopped one, and so wait for ever.
     """
-    old = held_sites.site_workloads(before.workloads, stop.site)
-    new = held_sites.site_workloads(after.workloads, stop.site)
+    old = site_workloads(before.workloads, stop.site)
+    new = site_workloads(after.workloads, stop.site)
     gone = {name for name in old.keys() - new.keys() if stop.includes(name)}
     numbered = {each.name for each in after.workloads if each.replicas and not each.every}
     may_be_renamed = bool(new.keys() - old.keys()) and ALL_WORKLOADS not in stop.workloads

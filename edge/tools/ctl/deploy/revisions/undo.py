@@ -20,8 +20,8 @@ from edge.placement import slot_kinds
 from edge.rollout.shapes import Rollout, Wave
 from edge.secrets import secret_files
 from edge.tools.ctl.deploy.revisions import overrides, wave_resolution
-from edge.tools.ctl.deploy.revisions.held_sites import has_same_programs, without_holds
 from edge.tools.ctl.deploy.revisions.site_waves import RolloutDevice
+from edge.tools.ctl.deploy.revisions.stored_holds import without_holds
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.util.text_utils import join_truncated
 
@@ -57,8 +57,14 @@ def previous_content(
     revision = newest
     while revision is newest or min(kept) < revision.version:
         parent = load(revision, revision_to_restore(revision, rows, None))
-        if revision is newest and _content(parent) == content:
-            _refuse_changed_hold(parent, newest)
+        if (
+            revision is newest
+            and _content(parent) == content
+            and parent.held_sites != newest.held_sites
+        ):
+            problem = f"revision {newest.version} only changed a hold"  # UNTIL 0.8.0
+            advice = "use `edgectl rollout hold`, or choose a revision with --to"
+            raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
         is_command = bool(summarise_commands(revision))
         if is_command and not revision.fallback and parent.fallback in kept:
             # After a failed rollout, an override or a move is based on its rollback target.
@@ -87,25 +93,6 @@ def find_reverted_change(
         if _content(before) == _content(newest) != _content(after):
             return before.version, after.version
     return None
-
-
-def _refuse_changed_hold(parent: Deployment, newest: Deployment) -> None:
-    """Raise if the newest revision only changed what a held site runs, compared with ``parent``.
-
-    An undo keeps all holds, so it would instead revert an earlier change that the user did not
-    mean.
-    """
-    for site in sorted(parent.held_sites.keys() | newest.held_sites.keys()):
-        if not has_same_programs(parent, newest, site):
-            before = parent.held_sites.get(site)
-            option = f"--to {before}" if before else "--off"
-            problem = f"revision {newest.version} only changed the hold of site {site}"
-            advice = (
-                f"to change that back, run `edgectl rollout hold {newest.name} --site {site} "
-                f"{option}`; to undo a deploy, pass --to with a revision from "
-                f"`edgectl rollout history {newest.name}`"
-            )
-            raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
 
 
 def summarise_commands(revision: Deployment) -> str:
