@@ -1,6 +1,7 @@
 """The input of a rollout: the deployment's revisions, and a snapshot of the fleet."""
 
 from collections.abc import Iterable, Mapping
+from functools import cached_property
 
 from msgspec import Struct, field
 
@@ -58,7 +59,7 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
         return replica_spec(slot, version, self.superseded, self.previous)
 
 
-class FleetSnapshot(Struct, frozen=True, kw_only=True):
+class FleetSnapshot(Struct, frozen=True, kw_only=True, dict=True):
     """A snapshot of the fleet for rollouts, with cached lookups in devices' status reports."""
 
     statuses: Mapping[NodeName, DeviceStatus]
@@ -80,6 +81,33 @@ class FleetSnapshot(Struct, frozen=True, kw_only=True):
         if node not in self._reports:
             self._reports[node] = _reported(self.statuses.get(NodeName(node)))
         return self._reports[node]
+
+    def last_revisions(self, device: DeviceStatus) -> Mapping[str, int]:
+        """Return the revision of each replica on the device that ``device`` has replaced."""
+        return self._predecessors.get(device.name, {})
+
+    def site_revision(self, site: str, deployment: str) -> int:
+        """Return the newest revision of a deployment that a site's devices report, or 0."""
+        return self._site_revisions.get((site, deployment), 0)
+
+    @cached_property
+    def _predecessors(self) -> dict[str, dict[str, int]]:
+        revisions: dict[str, dict[str, int]] = {}
+        for report in self.current.reports:
+            device = self.statuses.get(NodeName(report.node))
+            if device and device.device != report.device:
+                known = revisions.setdefault(report.node, {})
+                known |= {e.slot: max(e.version, known.get(e.slot, 0)) for e in report.replicas}
+        return revisions
+
+    @cached_property
+    def _site_revisions(self) -> dict[tuple[str, str], int]:
+        revisions: dict[tuple[str, str], int] = {}
+        for device in self.statuses.values():
+            for replica in device.replicas:
+                key = (device.site, replica.deployment)
+                revisions[key] = max(replica.version, revisions.get(key, 0))
+        return revisions
 
     def replicas_at_revision(self, deployment: str, version: int) -> Iterable[ReplicaOnDevice]:
         """Return the replicas that are reported at a revision, with their devices."""

@@ -140,7 +140,7 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
         unit
         for unit in scope.units
         if unit.online and unit.can_roll_back and unit.assigned != scope.rollback_revision(unit)
-        if inputs.knows_online_devices and not _must_catch_up(scope, unit)
+        if inputs.knows_online_devices and not (unit.site_revision or _must_catch_up(scope, unit))
     ]
     budget = select_replicas_to_roll_back(inputs, candidates)
     versions = {unit.slot: _rollback_revision(scope, unit, budget) for unit in scope.units}
@@ -166,6 +166,8 @@ def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: Update
     """
     if not unit.can_roll_back:
         return 0
+    if unit.site_revision:
+        return unit.site_revision
     if _must_catch_up(scope, unit):
         return unit.running
     is_updated = unit.running == scope.version
@@ -268,10 +270,14 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     is_held = bool(halted or inputs.memory.doubted) and updated.verdict != "done"
     candidates = inputs.scope.units if inputs.knows_online_devices and not is_held else ()
     ready = [e for e in candidates if is_next_to_update(inputs, e) and e.slot not in delays]
+    ready = [unit for unit in ready if not unit.site_revision]
     budget = select_replicas_to_update(inputs, ready)
     phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), delays=delays)
     reason = halted if phase == "paused" else _wait_reason(inputs)
-    versions = {u.slot: _forward_revision(inputs, u, budget) for u in inputs.scope.units}
+    versions = {
+        unit.slot: unit.site_revision or _forward_revision(inputs, unit, budget)
+        for unit in inputs.scope.units
+    }
     updated = replace(
         inputs.memory,
         reason=reason,

@@ -92,7 +92,7 @@ def test_held_device_never_vouches_for_a_revision(world) -> None:
     assert hold(world, "b") == ExitCode.OK
     assert deploy_app(world, 2) == ExitCode.OK
     reports = (each.report for each in world.hub.state.reports.values())
-    proved = {status.slot for each in reports for status in each.replicas if status.proved}
+    proved = {e.slot for each in reports for e in each.replicas if e.proved and e.version == 2}
     assert proved == {"shop/web~a", "shop/web~c"}
 
 
@@ -300,7 +300,7 @@ def test_held_site_is_drained_stopped_and_replaced_after_many_deploys(world) -> 
         assert deploy(world, {"api": app(build)}) == ExitCode.OK
     expected = {"shop/api~a": "12", "shop/web~b": "1"}
     owner = next(e.node for e in world.container_runs if e.slot == "shop/web~b")
-    assert run(world, f"node drain {owner} --yes --timeout 90s") == ExitCode.OK
+    assert run(world, f"node drain {owner} --wait --timeout 90s") == ExitCode.OK
     assert running(world) == expected
     assert run(world, "stop shop --site b --yes") == ExitCode.OK
     assert running(world) == {"shop/api~a": "12"}

@@ -20,6 +20,7 @@ from edge.tools.ctl.deploy.revisions import overrides, stopped_sites
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.remote import targets
+from edge.tools.ctl.rollout import old_revisions
 from edge.tools.ctl.waiting import loop
 from edge.tools.ctl.waiting.deploy import DeploymentRows
 from edge.tools.ctl.waiting.moves import FleetRows
@@ -50,8 +51,12 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool) -> PreparedS
         raise TrustError(
             "out-of-scope", f"{problem}: it is outside your permission scope; {advice}"
         )
-    selected = {each.name for each in targets.matching_workloads(newest, target)}
     before = site_stops.fetch_stops(fleet.snapshot, newest.name).get(site)
+    if held := before and old_revisions.fetch_unverified_revision(
+        fleet, newest.name, before.held_at
+    ):
+        newest = replace(newest, workloads=held.workloads)
+    selected = {each.name for each in targets.matching_workloads(newest, target)}
     is_retired = before is not None and not is_stop  # its devices may all have moved
     devices = [] if is_retired else sites.require_site(fleet.snapshot.nodes(), site)
     name = target.partition("/")[2]

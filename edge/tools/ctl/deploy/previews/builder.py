@@ -61,8 +61,10 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = data_warnings.add_data_warnings(plan, data_input)
     staged_rows = rows.replicas if plan.is_new_version and deployment.fallback else ()
     unset = targets.describe_missing(sealed.missing)
+    scheduled = set(map(workload_of, planned.scheduling.places))  # perhaps only at held sites
     plan = replace(
         plan,
+        hopeless=tuple(name for name in plan.hopeless if name not in scheduled),
         warnings=(
             *plan.warnings,
             *wave_resolution.failing_target_warnings(deployment, staged_rows),
