@@ -83,7 +83,8 @@ def test_held_site_outlasts_revisions_a_collection_and_a_replacement(lab):
         deploy(lab, build=min(edit + 1, 3), edit=edit)
     assert (served_build(lab, BAKERY), served_build(lab, HOTEL)) == ("build 3", "build 1")
     assert lab.containers(HOTEL, "energy") == container
-    assert min(row["version"] for row in lab.rows("rollout", "history", "energy")) > 3
+    kept = sorted(row["version"] for row in lab.rows("rollout", "history", "energy"))
+    assert kept[:2] == [1, REVISIONS_ELSEWHERE - 8]
 
     assert collect_garbage(lab) == 1  # build 2, which no kept revision has
 

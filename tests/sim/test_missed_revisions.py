@@ -24,7 +24,7 @@ def deploy_with_fault_at_c(world: Simulation, build: int, fault: str, **settings
 @pytest.mark.long
 @three_sites
 @pytest.mark.parametrize("absence", ["stopped", "offline"])
-@pytest.mark.parametrize("missed", ["2 3", "2 3 4 5", "2 hold"])
+@pytest.mark.parametrize("missed", ["2 3", "2 3 4 5"])
 def test_site_returns_to_the_revision_that_it_last_ran(world, absence, missed) -> None:
     assert deploy_with_fault_at_c(world, 1, "") == ExitCode.OK
     device = world.nodes["n3"]
@@ -34,10 +34,7 @@ def test_site_returns_to_the_revision_that_it_last_ran(world, absence, missed) -
         device.cut_power()
     world.run_for(120)
     for each in missed.split():
-        if each == "hold":
-            run(world, "rollout hold shop --site b --yes --timeout 60s")
-        else:
-            deploy_with_fault_at_c(world, int(each), "crash")
+        deploy_with_fault_at_c(world, int(each), "crash")
     others = builds(world.run_for(700))
     assert "1" not in others.values()
 

@@ -85,8 +85,8 @@ def test_held_site_shows_the_held_revision(world) -> None:
     assert deploy(world, 1, "--note first") == ExitCode.OK
     assert run(world, "rollout hold shop --site b --yes") == ExitCode.OK
     assert deploy(world, 2, "--note second") == ExitCode.OK
-    assert running(world) == {"a": ("3", "2", "second"), "b": ("1", "1", "first")}
-    assert sorted(re.findall(r"1 site runs revision <b>(\d)", page(world, "/"))) == ["1", "3"]
+    assert running(world) == {"a": ("2", "2", "second"), "b": ("1", "1", "first")}
+    assert sorted(re.findall(r"1 site runs revision <b>(\d)", page(world, "/"))) == ["1", "2"]
     assert updates(world, "n2") == []
 
 

@@ -7,8 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from edge import documents
-from edge.model import HeldProgram
-from edge.model.workloads import PROGRAM_FIELDS
 from edge.tools.ctl.output import toml
 from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim import fleet
@@ -31,6 +29,7 @@ from tests.sim.sites import (
     submit,
     three_sites,
 )
+from tests.support.stored_holds import with_stored_hold
 
 world = commands.world
 __all__ = ["world"]
@@ -357,14 +356,10 @@ def test_removed_operators_hold_stays_in_force(world) -> None:
 def store_hold_in_revision(world, site: str) -> None:
     """Hold a site as `edgectl` 0.6.0 does."""
     before = newest(world)
-    (web,) = before.workloads
-    fields = {name: getattr(web, name) for name in PROGRAM_FIELDS}
-    program = HeldProgram(sites={site: before.version}, **fields)
     after = replace(
-        before,
+        with_stored_hold(before, before, site),
         version=before.version + 1,
         parent=world.hub.state.ledger.head(before.stream).digest,
-        workloads=(replace(web, held=(program,)),),
     )
     assert not world.hub.submit(documents.sign(after, fleet.signing_key("operator")))
     world.run_for(20)

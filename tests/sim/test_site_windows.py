@@ -300,7 +300,7 @@ def test_hold_makes_no_passed_site_bake_or_wait_again(world) -> None:
         assert deploy(world, workloads, rollout=rollout, values=values) == ExitCode.OK
     starts = len(world.run(OPENING + 70).container_runs)
     assert hold(world, "b") == ExitCode.OK
-    assert newest(world).held_sites == {"b": 1}
+    assert world.hub.state.ledger.holds == {"shop": {"b": 1}}
     assert status(world.run_for(15))["phase"] == "done"
     assert len(world.container_runs) == starts
 
@@ -382,6 +382,6 @@ def test_hold_ends_the_wait_for_a_fixed_window(world) -> None:
     starts = starts_at(world, "a")
     assert hold(world, "a") == ExitCode.OK
     assert status(world.run_for(20))["phase"] == "done"
-    assert hold(world, "a", "--off") == ExitCode.TIMED_OUT  # the update waits for its window
-    assert not newest(world).held_sites
+    assert hold(world, "a", "--off") == ExitCode.OK  # the update waits for its window
+    assert not world.hub.state.ledger.holds
     assert starts_at(world, "a") == starts

@@ -14,7 +14,7 @@ from tests.sim.combined import switches
 from tests.sim.combined.affected_sites import sites_of
 from tests.sim.combined.convergence import with_dependencies
 from tests.sim.combined.edgectl import Process
-from tests.sim.combined.facts import Facts, is_bad, may_have_paused
+from tests.sim.combined.facts import Facts, is_bad, may_have_paused, signed_at
 from tests.sim.combined.failures import Allowance
 from tests.sim.combined.succession import is_same_replica
 
@@ -24,12 +24,13 @@ REPORT_DELAY = 3.0
 """Seconds by which the hub's view of an undisturbed device may lag."""
 
 
-def check_deployed(
-    facts: Facts, revision: Deployment, process: Process, changed_site: str = ""
-) -> Iterator[str]:
+def check_deployed(facts: Facts, revision: Deployment, process: Process) -> Iterator[str]:
     """Every service has been healthy in this revision, and every run-once job has succeeded."""
     began_at = process.began_at
+    held = _held_sites(facts, revision.name, began_at)
     for slot, workload in facts.slots(revision):
+        if facts.last_site(slot) in held:
+            continue
         if facts.stops.was_stopped(slot, facts.site_of_slot(slot), began_at - REPORT_DELAY):
             continue
         current = _current_runs(facts, slot, workload)
@@ -42,10 +43,14 @@ def check_deployed(
         if is_met:
             continue
         excuses = _deploy_excuses(facts, revision, slot, process)
-        excuses |= _offline_excuses(facts, revision, slot, began_at, changed_site)
+        excuses |= _offline_excuses(facts, revision, slot, began_at)
         excuses[Allowance.STEP_UNFINISHED] = workload.run and workload.needs
         if not facts.is_excused(excuses):
             yield f"{slot} has not been healthy in revision {revision.version}"
+
+
+def _held_sites(facts: Facts, name: str, since: float) -> set[str]:
+    return {each.site for each in facts.holds.since(name, since)}
 
 
 def _current_runs(facts: Facts, slot: str, workload: Workload) -> list[ContainerRun]:
@@ -71,9 +76,7 @@ def _deploy_excuses(facts: Facts, revision: Deployment, slot: str, process: Proc
     }
 
 
-def _offline_excuses(
-    facts: Facts, revision: Deployment, slot: str, began_at: float, changed_site: str
-) -> Excuses:
+def _offline_excuses(facts: Facts, revision: Deployment, slot: str, began_at: float) -> Excuses:
     """Return why a deploy may succeed without a replica whose devices have had a fault."""
     workload = dict(facts.slots(revision))[slot]
     disturbed = facts.disturbed_since(began_at)
@@ -84,7 +87,6 @@ def _offline_excuses(
         Allowance.OFFLINE_DEVICE: revision.rollout and facts.fallback(revision) and offline,
         Allowance.OFFLINE_REPLICA: "@" in slot
         and facts.allowed_devices(slot, workload) & disturbed,
-        Allowance.OFFLINE_ELSEWHERE: changed_site and offline - {changed_site},
     }
 
 
@@ -96,7 +98,8 @@ def _awaited_devices(facts: Facts, slot: str, workload: Workload) -> set[str]:
 
 def check_switched(facts: Facts, revision: Deployment) -> Iterator[str]:
     """No site still has an earlier layout, not even one that waits for an offline device."""
-    for run in facts.runs(revision.name):
+    held = _held_sites(facts, revision.name, signed_at(revision))
+    for run in (e for e in facts.runs(revision.name) if facts.devices[e.node].site not in held):
         if not run.is_running or run.was_stopped or run.started_in >= revision.version:
             continue
         is_outdated = switches.is_outdated(facts, run, revision)

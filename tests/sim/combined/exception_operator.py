@@ -1,14 +1,11 @@
 """Draws holds and stops between the steps of a seed, and ends them once the fleet has settled."""
 
-from collections.abc import Callable, Container, Iterator
-from copy import deepcopy
+from collections.abc import Callable
 from random import Random
 
 from edge.documents import Deployment
-from edge.tools.sim.device.runtime import FAULT_VARIABLE
 from tests.sim.combined.facts import Facts, is_bad
-from tests.sim.combined.manifests import Table, without_obstacles
-from tests.sim.combined.operator import TIMEOUT, Operator, deploy_command
+from tests.sim.combined.operator import TIMEOUT, Operator
 from tests.sim.combined.script import Command, Wait
 lazy from tests.sim.combined.scenario import CombinedRun
 
@@ -17,8 +14,6 @@ FIRST_SEED = 8_100_000
 SEED_SHARE = 0.5
 STEP_SHARE = 0.5
 """The chance, in those seeds, that a step is preceded by a command for one site."""
-RELEASE_ATTEMPTS = 8
-"""They are at least 10 s apart, and so outlast a rollback's deadline of a minute."""
 
 
 class ExceptionOperator:
@@ -59,7 +54,7 @@ class ExceptionOperator:
     def _hold_or_release(self, revision: Deployment, site: str) -> tuple[str, str]:
         """Never hold a faulty program: the oracle finds causes in the newest revision."""
         line = f"rollout hold {revision.name}"
-        if site in revision.held_sites:
+        if site in self._facts.holds.current(revision.name):
             return "hold-off", f"{line} --off"
         history = self._facts.history(revision.name)
         working = [each for each in history if not any(map(is_bad, each.workloads))]
@@ -72,59 +67,12 @@ def _command(line: str, site: str) -> Command:
     return Command(line=f"{line} --site {site} --yes {TIMEOUT}")
 
 
-def end_exceptions(
-    facts: Facts,
-    operator: Operator,
-    settle: Callable[[], None],
-    without_values: Container[str] = (),
-) -> None:
-    """Start every stopped site and end every hold, one at a time, so that they must catch up.
-
-    The deployments ``without_values`` then get the missing ones, which a held site would not take.
-    """
+def end_exceptions(facts: Facts, operator: Operator, settle: Callable[[], None]) -> None:
+    """Start every stopped site and end every hold, one at a time, so that they must catch up."""
     for period in [e for e in facts.stops.current() if e.stop.name in facts.newest]:
         operator.execute(_command(f"start {period.stop.name}", period.stop.site))
         settle()
-    for name, site in list(_holds(facts)):
-        if any(map(is_bad, facts.newest[name].workloads)):  # or the site could not catch up
-            operator.execute(deploy_command(_without_faults(operator.manifests[name])))
-            operator.execute(Command(line=f"rollout watch {name} --timeout 150s"))
+    for name in list(facts.newest):
+        for site in facts.holds.current(name):
+            operator.execute(_command(f"rollout hold {name} --off", site))
             settle()
-        if not _end_hold(operator, name, site, settle):  # a halted rollout is in the way
-            operator.execute(Command(line=f"rollout abort {name}"))
-            settle()
-            _end_hold(operator, name, site, settle)
-        if name in without_values:
-            operator.execute(deploy_command(_with_values(operator.manifests[name])))
-        settle()
-
-
-def _end_hold(operator: Operator, name: str, site: str, settle: Callable[[], None]) -> bool:
-    """Return whether the command was accepted. It waits for a rollback, as the error advises."""
-    for _ in range(RELEASE_ATTEMPTS):
-        operator.execute(_command(f"rollout hold {name} --off", site))
-        process = operator.processes[-1]
-        if "being rolled back" not in process.error:
-            break
-        settle()
-    return not process.exit_code
-
-
-def _with_values(table: Table) -> Table:
-    """Correct only what another held site allows."""
-    corrected = without_obstacles(table)
-    return _without_faults(table) | {key: corrected[key] for key in {"values"} & corrected.keys()}
-
-
-def _without_faults(table: Table) -> Table:
-    table = deepcopy(table)
-    table.get("rollout", {}).pop("waves", None)  # they may begin at the held site
-    for workload in table["workload"].values():
-        workload["env"].pop(FAULT_VARIABLE, None)
-    return table
-
-
-def _holds(facts: Facts) -> Iterator[tuple[str, str]]:
-    for name, newest in facts.newest.items():
-        fallback = facts.fallback(newest) if facts.is_rolled_back(newest) else None
-        yield from ((name, site) for site in (fallback or newest).held_sites)

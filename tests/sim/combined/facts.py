@@ -23,7 +23,8 @@ from edge.tools.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from edge.tools.sim.network import BROKER, HUB
 from edge.tools.sim.simulation import Simulation
 from edge.util.units import DAY, HOUR, MINUTE
-from tests.sim.combined.stop_log import StopLog, held_workload
+from tests.sim.combined.site_holds import HoldLog
+from tests.sim.combined.stop_log import StopLog
 
 VALUE = "freezer"
 PLACEHOLDER = f"@{{{VALUE}}}"
@@ -52,6 +53,7 @@ class Facts:
         self.secret_values: dict[str, list[bytes]] = defaultdict(list)
         """The values that each `value_name` has had, oldest first."""
         self.stops = StopLog()
+        self.holds = HoldLog()
         self.deleted_at: dict[str, float] = {}
         self.move_asked_at: dict[str, float] = {}
         """When each device was last drained, or a replica of each deployment was to move."""
@@ -87,6 +89,7 @@ class Facts:
 
     def record(self, document: Document) -> None:
         self.stops.record(document, self.now)
+        self.holds.record(document, self.now)
         match document:
             case Deployment():
                 self.revisions[document.name, document.version] = document
@@ -205,13 +208,11 @@ class Facts:
         return replace(run.workload, secrets=signed.secrets, secrets_per=signed.secrets_per)
 
     def has_content(self, run: ContainerRun, workload: Workload) -> bool:
-        workload = held_workload(workload, self.devices[run.node].site)
         local = replace(workload, env=self.environment(workload, run.node), value_tables={})
         return content(self.workload(run)) == content(local)
 
     def environment(self, workload: Workload, device: str) -> dict[str, str]:
         """Return a workload's variables on a device. A missing value keeps its placeholder."""
-        workload = held_workload(workload, self.devices[device].site)
         table = workload.value_tables.get(VALUE)
         if table is None:
             return workload.env
@@ -241,10 +242,24 @@ class Facts:
 
     def slots(self, revision: Deployment) -> Iterator[tuple[str, Workload]]:
         """Yield the replicas that a revision asks for, apart from stopped ones; holds apply."""
-        for slot, workload in self.signed_slots(revision):
+        for slot, workload in self._slots_under_holds(revision):
             site = self.site_of_slot(slot)
             if not self.stops.was_stopped(slot, site, self.now):
-                yield slot, held_workload(workload, site)
+                yield slot, workload
+
+    def _slots_under_holds(self, revision: Deployment) -> Iterator[tuple[str, Workload]]:
+        holds = self.holds.current(revision.name)
+        for slot, workload in self.signed_slots(revision):
+            if not holds or self.last_site(slot) not in holds:
+                yield slot, workload
+        for site, number in holds.items():
+            slots = self.signed_slots(self.revisions[revision.name, number])
+            yield from (each for each in slots if self.last_site(each[0]) == site)
+
+    def last_site(self, slot: str) -> str:
+        """Return a replica's site. A numbered replica belongs to the one at which it last ran."""
+        nodes = [each.node for each in self.simulation.container_runs if each.slot == slot]
+        return self.site_of_slot(slot) or (self.devices[nodes[-1]].site if nodes else "")
 
     def site_of_slot(self, slot: str) -> str:
         _, separator, suffix = parts_of(slot)

@@ -94,7 +94,9 @@ class Allowance(StrEnum):
         "a device has resumed (concepts/strict-mode.md#when-a-strict-replica-can-run-twice)"
     )
     JOB_MOVED = "the next device has repeated an attempt (guides/jobs.md#stop-and-drain)"
-    STOP_MISSED = "a device was offline during a stop (guides/deploy.md#scale-stop-and-start)"
+    STOP_MISSED = (
+        "a device was offline during a stop or hold (guides/deploy.md#scale-stop-and-start)"
+    )
     # Commands that exit with 0
     STALE_REPORT = (
         "the hub has yet to notice a fault (concepts/failover.md#failure-detection-and-heartbeats)"
@@ -103,7 +105,6 @@ class Allowance(StrEnum):
         "a rollout waits for no offline device (guides/rollouts.md#effect-on-other-devices)"
     )
     OFFLINE_REPLICA = f"a deploy without a rollout has left out an offline device {UNDOCUMENTED}"
-    OFFLINE_ELSEWHERE = f"a hold has not waited for a device at another site {UNDOCUMENTED}"
     NOT_VERIFIED = "a replica is outside its hours (guides/deploy.md#operating-hours)"
     ALREADY_FAILING = (
         "a service fails in both revisions (guides/rollouts.md#effect-on-other-devices)"

@@ -125,17 +125,6 @@ class Operator:
             if device.scheduling != "active" and name not in facts.lost:
                 self.execute(Command(line=f"node uncordon {name}"))
 
-    def supply_held_secret(self, name: str) -> None:
-        """Set a secret that was never set, because a held site refuses a manifest without it."""
-        facts = self._facts
-        newest = facts.newest[name]
-        secret = f"{name}/{manifests.SECRET}"
-        is_used = any(manifests.SECRET in each.secrets for each in newest.workloads)
-        is_held = any(each.held_sites for each in (newest, facts.fallback(newest) or newest))
-        if is_used and is_held and not facts.secret_values[secret]:
-            line = f"secret set {secret} --from-file secret --yes {TIMEOUT}"
-            self.execute(Command(line=line, files={"secret": "late value"}))
-
     def correct(self, names: Iterable[str]) -> None:
         """Deploy again, without the obstacles that the operator has put into the manifests."""
         for name in names:

@@ -1,6 +1,6 @@
 """The oracle's rules for held and stopped sites.
 
-A stopped site starts nothing, a stop touches no other site, and a held site keeps its program.
+A stopped site starts nothing, a stop touches no other site, and a held site keeps its revision.
 `Facts.slots` leaves out stopped replicas and resolves holds, so the other rules apply as well.
 """
 
@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from edge.documents import Deployment, SiteStop
 from edge.names import deployment_of, parts_of, workload_of
+from edge.tools.sim.device.runtime import ContainerRun
 from tests.sim.combined import effects
 from tests.sim.combined.continuity import QUIET_SECONDS
 from tests.sim.combined.edgectl import Process
@@ -15,9 +16,10 @@ from tests.sim.combined.effects import REPORT_DELAY
 from tests.sim.combined.facts import Facts, is_bad, signed_at
 from tests.sim.combined.failures import Allowance, Rule
 from tests.sim.combined.script import Step, Wait
+from tests.sim.combined.site_holds import HoldPeriod
 from tests.sim.combined.stop_log import StopPeriod
 
-REFUSALS = ("--off`", "held or stopped site", "` first")
+REFUSALS = ("held or stopped site", "` first")
 """Parts of the errors with which a deploy is refused because of a hold or a stop."""
 
 
@@ -35,7 +37,7 @@ def prepare_check(facts: Facts, line: str) -> Callable[[Process], Iterable[str]]
     verb, target = words[:2]
     site = words[words.index("--site") + 1]
     if verb == "hold":
-        return lambda process: _check_hold(facts, process, site)
+        return lambda process: _check_hold(facts, process, target, site)
     check = _check_stopped if verb == "stop" else _check_started
 
     def check_site(process: Process) -> Iterator[str]:
@@ -99,25 +101,28 @@ def _slots_at(facts: Facts, name: str, at: float) -> set[str]:
     return {slot for slot, _ in facts.slots(revision)} if revision else set()
 
 
-def _check_hold(facts: Facts, process: Process, site: str) -> Iterator[str]:
-    for revision in (each for each in process.documents if isinstance(each, Deployment)):
-        if (site in revision.held_sites) == ("--off" in process.line):
-            yield "the signed revision is not the requested one"
-        if revision.fallback and {"--to", "--off"}.isdisjoint(process.line.split()):
-            yield from _check_received(facts, revision, process, site)  # it waits for no rollout
-        else:
-            yield from effects.check_deployed(facts, revision, process, site)
+def _check_hold(facts: Facts, process: Process, name: str, site: str) -> Iterator[str]:
+    """The site's reachable devices have the order, and run the containers of its revision."""
+    if any(isinstance(each, Deployment) for each in process.documents):
+        yield "it has signed a revision"
+    words = process.line.split()
+    number = facts.holds.current(name).get(site, 0)
+    wanted = int(words[words.index("--to") + 1]) if "--to" in words else number
+    if number != wanted or bool(number) == ("--off" in words):
+        yield "the signed order is not the requested one"
+    disturbed = facts.disturbed_since(process.began_at)
+    runs = (e for e in facts.runs(name) if e.is_running and facts.devices[e.node].site == site)
+    for run in (each for each in runs if each.node not in disturbed):
+        if facts.simulation.nodes[run.node].daemon.agent.ledger.local_holds.get(name, 0) != number:
+            yield f"{run.node} does not know of the order"
+        if number and not run.was_stopped and not _fits_revision(facts, run, number):
+            yield f"{run.slot} does not run revision {number} on {run.node}"
 
 
-def _check_received(
-    facts: Facts, revision: Deployment, process: Process, site: str
-) -> Iterator[str]:
-    hosts = {each.node for each in facts.running() if deployment_of(each.slot) == revision.name}
-    for node in sorted(hosts - facts.disturbed_since(process.began_at)):
-        if facts.devices[node].site == site:
-            known = facts.simulation.nodes[node].daemon.agent.ledger.deployments.get(revision.name)
-            if known and known.version < revision.version:
-                yield f"{node} does not know of the hold"
+def _fits_revision(facts: Facts, run: ContainerRun, number: int) -> bool:
+    revision = facts.revisions[deployment_of(run.slot), number]
+    workload = revision.workloads_by_name.get(workload_of(run.slot))
+    return workload is not None and facts.has_content(run, workload)
 
 
 def find_violations(
@@ -127,7 +132,8 @@ def find_violations(
         yield from _starts_despite_stop(facts, period)
         yield from _disruptions_elsewhere(facts, period, steps)
     yield from _lost_holds(facts, processes)
-    yield from _wrong_programs(facts)
+    for hold in facts.holds.periods:
+        yield from _starts_despite_hold(facts, hold)
 
 
 def _starts_despite_stop(facts: Facts, period: StopPeriod) -> Iterator[str]:
@@ -170,35 +176,33 @@ def _disruptions_elsewhere(
 
 
 def _lost_holds(facts: Facts, processes: Iterable[Process]) -> Iterator[str]:
-    """Only `rollout hold` changes a hold, and only that of its own site."""
-    for process in processes:
-        for revision in (each for each in process.documents if isinstance(each, Deployment)):
-            before = facts.revisions.get((revision.name, revision.version - 1))
-            if before is None:  # the first revision, or one after a deletion
-                continue
-            named = {*process.line.split()} if is_site_command(process.line) else set()
-            fallback = facts.fallback(before) if facts.has_failed(before) else None
-            changes = [
-                {site for site, _ in each.held_sites.items() ^ revision.held_sites.items()} - named
-                for each in (before, fallback or before)
-            ]
-            if all(changes):
-                yield f"{Rule.SAFETY}: `{process.line}` changed the hold of {min(changes[0])}"
+    """Only `rollout hold` and a deletion end a hold."""
+    for process in (each for each in processes if not each.line.startswith("rollout hold")):
+        for order in (each for each in process.documents if isinstance(each, SiteStop)):
+            for hold in facts.holds.since(order.name, process.began_at):
+                is_ended = hold.site == order.site and hold.began_at < process.began_at
+                is_ended = is_ended and hold.ended_at < process.began_at + REPORT_DELAY
+                if is_ended and order.held_at != hold.revision:
+                    yield f"{Rule.SAFETY}: `{process.line}` changed the hold of {hold.site}"
 
 
-def _wrong_programs(facts: Facts) -> Iterator[str]:
-    """Compare each container of a held site with the revision that the hold names."""
-    for run in facts.simulation.container_runs:
-        site = facts.devices[run.node].site
-        number = facts.revision(run).held_sites.get(site)
-        if number is None or parts_of(run.slot)[1] == ".":
+def _starts_despite_hold(facts: Facts, hold: HoldPeriod) -> Iterator[str]:
+    """A device that knows of a hold starts only containers of that revision."""
+    known_at = hold.began_at + REPORT_DELAY
+    for run in facts.runs(hold.name):
+        if facts.devices[run.node].site != hold.site or not known_at < run.began_at < hold.ended_at:
             continue
-        source = facts.revisions[deployment_of(run.slot), number]
-        wanted = source.workloads_by_name[workload_of(run.slot)]
-        actual = facts.workload(run)
-        if (actual.image.digest, actual.env) != (
-            wanted.image.digest,
-            facts.environment(wanted, run.node),
-        ):
+        if _fits_revision(facts, run, hold.revision) or _has_run_before(facts, run, hold):
+            continue
+        missed = facts.disturbed_between(hold.began_at, known_at)
+        missed &= facts.disturbed_between(run.began_at - REPORT_DELAY, run.began_at)
+        if not facts.is_excused({Allowance.STOP_MISSED: run.node in missed}):
             started = f"{run.slot} started on {run.node} at {run.began_at:.1f} s"
-            yield f"{Rule.SAFETY}: {started} without the program of revision {number}"
+            yield f"{Rule.SAFETY}: {started}, although its site is held on revision {hold.revision}"
+
+
+def _has_run_before(facts: Facts, run: ContainerRun, hold: HoldPeriod) -> bool:
+    """Return whether a site restarts what it ran, as it has yet to reach the revision of --to."""
+    local = [e for e in facts.runs(hold.name) if facts.devices[e.node].site == hold.site]
+    earlier = [each for each in local if each.slot == run.slot and each.began_at < run.began_at]
+    return bool(earlier) and facts.has_content(earlier[-1], facts.workload(run))

@@ -1,13 +1,10 @@
-"""The oracle's record of stopped sites, and its own reading of a revision's holds."""
+"""The oracle's record of stopped sites."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 from math import inf
 
-from msgspec.structs import replace
-
 from edge.documents import Document, SiteStop
-from edge.model import Workload
 from edge.names import deployment_of, parts_of, workload_of
 
 
@@ -42,12 +39,3 @@ class StopLog:
     def was_stopped(self, slot: str, site: str, since: float) -> bool:
         """Return whether a replica has been stopped at any time since then."""
         return any(each.covers(slot, site) and each.ended_at > since for each in self.periods)
-
-
-def held_workload(workload: Workload, site: str) -> Workload:
-    """Return a workload with the parts of a site's held program that the simulator has."""
-    for held in workload.held:
-        if site in held.sites:
-            program = {"image": held.image, "env": held.env, "value_tables": held.value_tables}
-            return replace(workload, held=(), health=held.health, **program)
-    return workload

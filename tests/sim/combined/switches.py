@@ -93,6 +93,9 @@ def _find_returns(facts: Facts, runs: list[ContainerRun]) -> Iterator[str]:
             continue
         if _fits_layout(facts, run, current, run.began_at):
             continue
+        if _follows_hold(facts, current, run):
+            current = revision
+            continue
         is_rollback = revision.version < current.version and _has_rollback(facts, current, run)
         if is_rollback:
             rolled_back.add(current.version)
@@ -100,6 +103,13 @@ def _find_returns(facts: Facts, runs: list[ContainerRun]) -> Iterator[str]:
             event = f"{describe(run)} started at {run.began_at:.1f} s"
             yield f"{Rule.TWO_LAYOUTS}: {event}, after the layout of revision {current.version}"
         current = revision
+
+
+def _follows_hold(facts: Facts, left: Deployment, run: ContainerRun) -> bool:
+    """Return whether an operator has held the site on a container's revision since ``left``."""
+    held = (facts.devices[run.node].site, run.started_in)
+    holds = facts.holds.since(left.name, signed_at(left))
+    return any((e.site, e.revision) == held and e.began_at <= run.began_at for e in holds)
 
 
 def _has_rollback(facts: Facts, left: Deployment, run: ContainerRun) -> bool:

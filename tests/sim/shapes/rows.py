@@ -88,15 +88,18 @@ def drain_keeps_the_data(cell: Cell) -> None:
 
 def hold_holds(cell: Cell) -> None:
     cell.deploy(App())
-    cell.run("rollout hold shop --site a --yes")
+    sites = {site for site, _ in cell.builds()}
+    held = min(sites)
+    expected = {(site, 1 if site == held else 2) for site in sites}
+    cell.run(f"rollout hold shop --site {held} --yes")
     cell.deploy(App(build=2))
-    assert cell.builds() == {("a", 1), ("b", 2)}
-    cell.replace_device(next(e.node for e in cell.containers() if cell.site_of(e) == "a"))
+    assert cell.builds() == expected
+    cell.replace_device(next(e.node for e in cell.containers() if cell.site_of(e) == held))
     cell.wait_for_all_containers()
-    assert cell.builds() == {("a", 1), ("b", 2)}
-    assert ("a", 2) not in cell.builds(cell.world.container_runs)
-    cell.run("rollout hold shop --site a --off --yes")
-    assert cell.builds() == {("a", 2), ("b", 2)}
+    assert cell.builds() == expected
+    assert (held, 2) not in cell.builds(cell.world.container_runs)
+    cell.run(f"rollout hold shop --site {held} --off --yes")
+    assert cell.builds() == {(site, 2) for site in sites}
 
 
 def stop_holds(cell: Cell) -> None:
@@ -294,8 +297,7 @@ ROWS = {
     ),
     "hold": Row(
         hold_holds,
-        mutation=("edge.model.substitution.with_site_program", lambda workload, _: workload),
-        refusals=dict.fromkeys(NUMBERED_SHAPES, Refusal("rollout hold", ExitCode.FAILURE, "every")),
+        mutation=("edge.trust.ledger.Ledger.holds", {}),
     ),
     "stop": Row(
         stop_holds,

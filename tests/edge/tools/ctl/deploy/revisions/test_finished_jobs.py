@@ -4,9 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from edge.model import Run, control_labels
-from edge.tools.ctl.deploy.revisions import finished_jobs, held_sites
+from edge.tools.ctl.deploy.revisions import finished_jobs, stored_holds
 from edge.tools.ctl.deploy.revisions.equivalence import is_revision_unchanged
 from tests.support import builders
+from tests.support.stored_holds import with_stored_hold
 
 WEB = builders.workload("web", every="site", replicas=0, failover="available")
 JOB = builders.workload("load", every="site", replicas=0, run=Run())
@@ -53,9 +54,9 @@ def test_the_label_alone_is_no_change():
 
 def test_a_held_site_runs_the_job_when_its_own_programs_change():
     start = revision(1, WEB, JOB)
-    held = after(start, *held_sites.hold_site(start.workloads, start, "a"))
-    updated = after(held, *held_sites.carry_holds(held, (NEW_WEB, JOB)))
-    released = after(updated, *held_sites.release_site(updated.workloads, "a"))
+    held = after(start, *with_stored_hold(start, start, "a").workloads)
+    updated = after(held, *stored_holds.carry_holds(held, (NEW_WEB, JOB)))
+    released = after(updated, *stored_holds.release_site(updated.workloads, "a"))
     later = after(released, *released.workloads)
     firsts = [(first(each, "a"), first(each, "b")) for each in (held, updated, released, later)]
     assert firsts == [(1, 1), (1, 3), (4, 3), (4, 3)]
@@ -63,10 +64,10 @@ def test_a_held_site_runs_the_job_when_its_own_programs_change():
 
 def test_many_held_sites_fit_into_the_labels():
     start = revision(1, WEB, JOB)
-    workloads = start.workloads
+    held = start
     for number in range(100):
-        workloads = held_sites.hold_site(workloads, start, f"site-{number}")
-    held = after(start, *workloads)
-    updated = after(held, *held_sites.carry_holds(held, (NEW_WEB, JOB)))
+        held = with_stored_hold(held, start, f"site-{number}")
+    held = after(start, *held.workloads)
+    updated = after(held, *stored_holds.carry_holds(held, (NEW_WEB, JOB)))
     assert len(updated.workloads_by_name["load"].prefer) <= finished_jobs.SITE_EXCEPTIONS_MAX + 1
     assert first(updated, "other") == 3
