@@ -169,7 +169,7 @@ def roll_back(  # noqa: PLR0913 - one parameter for each option
 
     The default is the previous revision, not counting those of `edgectl scale`, `stop`, `start`
     and `move`; scaled and stopped workloads stay so. With --to, the revision is restored exactly.
-    Held sites keep their programs either way. If an earlier undo is still on its way, --now
+    Held sites keep their revision either way. If an earlier undo is still on its way, --now
     finishes that one. Exit codes are those of `edgectl deploy`.
     """
     with open_fleet(opts.context) as fleet:
