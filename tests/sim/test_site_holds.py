@@ -7,8 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from edge import documents
+from edge.documents import schemas
+from edge.errors import ConfigError
 from edge.tools.ctl.output import toml
 from edge.tools.ctl.output.exits import ExitCode
+from edge.tools.ctl.upgrade import plan
 from edge.tools.sim import fleet
 from edge.trust import Ledger
 from tests.sim import commands
@@ -380,3 +383,63 @@ def test_hold_in_a_stored_revision_lasts_until_it_is_ended(world, is_renewed) ->
     assert starts_at(world, "b") == 1
     assert hold(world, "b", "--off") == ExitCode.OK
     assert set(builds(world).values()) == {"2"}
+
+
+@long
+@three_sites
+def test_hold_names_the_device_that_is_on_trial(world) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    world.nodes["n2"].daemon.agent.intake.schema_limit = schemas.OLDEST_SCHEMA
+    assert run(world, "node label n2 role=any") == ExitCode.OK  # makes it report
+    assert hold(world.run_for(30), "b") == ExitCode.FAILURE
+    assert hold(world, "c") == ExitCode.OK
+    assert holds(world) == {"c": 1}
+    with pytest.raises(ConfigError):
+        plan.check_holds(world.hub.state.ledger, schemas.OLDEST_SCHEMA, "cannot undo")
+    assert hold(world, "c", "--off") == ExitCode.OK
+    plan.check_holds(world.hub.state.ledger, schemas.OLDEST_SCHEMA, "cannot undo")
+
+
+@long
+@sites(a=1, b=1)
+def test_held_site_gets_the_secrets_that_the_newest_revision_has_dropped(world) -> None:
+    def set_secret(name: str, value: str) -> int:
+        Path("value").write_text(value)
+        return run(world, f"secret set shop/{name} --from-file value --yes --timeout 90s")
+
+    def values_at_b() -> set[bytes]:
+        (web,) = (e for e in world.container_runs if e.is_running and e.slot == "shop/web~b")
+        return set(web.secrets.values())
+
+    assert set_secret("old", "one") == set_secret("kept", "same") == ExitCode.OK
+    assert deploy(world, {"web": app(1) | {"secrets": ["old", "kept"]}}) == ExitCode.OK
+    assert hold(world, "b") == ExitCode.OK
+    assert deploy(world, {"web": app(2) | {"secrets": ["kept"]}}) == ExitCode.OK
+    assert run(world, "secret remove shop/old --yes") == ExitCode.FAILURE
+    assert set_secret("old", "two") == ExitCode.OK
+    world.run_for(60)
+    assert values_at_b() == {b"two", b"same"}
+    world.replace_device("n2")
+    assert run(world.run_for(30), "secret sync --yes") == ExitCode.OK
+    world.run_for(60)
+    assert values_at_b() == {b"two", b"same"}
+
+
+@long
+@three_sites
+def test_hold_starts_no_job_and_the_plan_leaves_the_site_out(world) -> None:
+    def workloads(build: int) -> dict[str, object]:
+        job = {key: value for key, value in app(build).items() if key != "health"} | {"run": {}}
+        return {"migrate": job, "web": app(build) | {"needs": ["migrate"]}}
+
+    assert deploy(world, workloads(1), rollout=BY_SITE) == ExitCode.OK
+    starts = len(world.container_runs)
+    assert hold(world, "b") == ExitCode.OK
+    assert len(world.run_for(30).container_runs) == starts
+    Path("next.toml").write_text(toml.format_manifest({"name": "shop", "workload": workloads(2)}))
+    changes = json.loads(output_of(world, "plan next.toml -o json"))["changes"]
+    assert {each["node"] for each in changes} == {"n1", "n3"}
+    assert deploy(world, workloads(2), rollout=BY_SITE) == ExitCode.OK
+    assert starts_at(world, "b") == 2
+    assert hold(world, "b", "--off") == ExitCode.OK
+    assert starts_at(world, "b") == 4

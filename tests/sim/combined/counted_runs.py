@@ -6,11 +6,10 @@ labels in which `edgectl` records its decision are not read.
 
 from edge.documents import Deployment
 from tests.sim.combined.facts import Facts, content
-from tests.sim.combined.stop_log import held_workload
 
 
-def counted_revisions(facts: Facts, revision: Deployment, site: str) -> set[int]:
-    """Return the revisions in which a job's success at a site also counts for this one."""
+def counted_revisions(facts: Facts, revision: Deployment) -> set[int]:
+    """Return the revisions in which a job's success also counts for this one."""
     counted = {revision.version}
     # A deletion takes a number, so no revision precedes the next deploy.
     before = facts.revisions.get((revision.name, revision.version - 1))
@@ -18,21 +17,21 @@ def counted_revisions(facts: Facts, revision: Deployment, site: str) -> set[int]
         return counted
     if facts.is_rolled_back(before):
         before = facts.fallback(before) or before
-    if _changes_program(before, revision, site):
+    if _changes_program(before, revision):
         return counted
-    return counted | counted_revisions(facts, before, site)
+    return counted | counted_revisions(facts, before)
 
 
-def _changes_program(old: Deployment, new: Deployment, site: str) -> bool:
-    before = _programs(old, site)
-    after = _programs(new, site)
+def _changes_program(old: Deployment, new: Deployment) -> bool:
+    before = _programs(old)
+    after = _programs(new)
     is_renamed = bool(before.keys() - after.keys() and after.keys() - before.keys())
     is_replaced = any(before[name] != after[name] for name in before.keys() & after.keys())
     return is_renamed or is_replaced or _workflow_steps(old) != _workflow_steps(new)
 
 
-def _programs(revision: Deployment, site: str) -> dict[str, object]:
-    return {each.name: content(held_workload(each, site)) for each in revision.workloads}
+def _programs(revision: Deployment) -> dict[str, object]:
+    return {each.name: content(each) for each in revision.workloads}
 
 
 def _workflow_steps(revision: Deployment) -> set[tuple[str, str]]:

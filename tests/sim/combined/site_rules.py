@@ -52,7 +52,7 @@ def _has_counted_run(
     needed = revision.workloads_by_name.get(name)
     if needed is None or needed.run is None or signed_at(revision) > dependant.began_at:
         return False
-    counted = counted_revisions(facts, revision, facts.devices[dependant.node].site)
+    counted = counted_revisions(facts, revision)
     return any(
         _was_ready(facts, facts.revisions[revision.name, e], name, dependant) for e in counted
     )

@@ -9,6 +9,7 @@ import click
 from msgspec.structs import replace
 
 from edge.api.upgrades import UpgradeProgress
+from edge.documents import schemas
 from edge.documents.upgrades import Release, Upgrade
 from edge.errors import ManifestError
 from edge.manifest.parser import MAX_MANIFEST_BYTES
@@ -185,6 +186,10 @@ def undo(opts: GlobalOptions, *, timeout: float | None, yes: bool) -> None:
             _require_no_later_debian(session, earlier, outcome)
             opts.print_json(last)
             return
+        # UNTIL 0.8.0: the devices return to the release of their installation, as old as 0.6.0.
+        ledger = fleet.snapshot.documents("deployment/", "stop/")
+        problem = f"cannot undo upgrade {before.target}"
+        plan.check_holds(ledger, schemas.OLDEST_SCHEMA, problem)
     _run_action(opts, "abort", is_yes=yes, timeout=timeout)
 
 

@@ -13,7 +13,7 @@ from edge.errors import ConfigError
 from edge.model import conditions
 from edge.placement import volumes
 from edge.services import policy
-from edge.trust import grants
+from edge.trust import Ledger, grants
 from edge.upgrades import deadlines, debian_releases, releases
 from edge.upgrades.deadlines import SLOW_RESTART
 from edge.upgrades.releases import version_key
@@ -155,6 +155,17 @@ def check_hub_version(hub: HubWord, offered: Iterable[Release]) -> None:
         if each.schema > hub.schema or version_key(each.version) > version_key(hub.version):
             problem = f"cannot upgrade devices to {each.version}: the hub is older ({hub.version})"
             raise ConfigError(f"{problem}; upgrade edge-hub first")
+
+
+def check_holds(ledger: Ledger, schema: int, problem: str) -> None:
+    """Raise `ConfigError` if a release with this schema would ignore `edgectl rollout hold`.
+
+    UNTIL 0.8.0: release 0.6.0 cannot read a hold.
+    """
+    holds = [f"{name} at {site}" for name, sites in ledger.holds.items() for site in sites]
+    if holds and 0 < schema <= schemas.OLDEST_SCHEMA:
+        cause = f"the older release would ignore the hold of {join_truncated(holds)}"
+        raise ConfigError(f"{problem}: {cause}; first end it with `edgectl rollout hold --off`")
 
 
 def check_staged_releases(deployments: Iterable[Deployment], offered: Iterable[Release]) -> None:

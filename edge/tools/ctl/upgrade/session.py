@@ -63,6 +63,9 @@ class UpgradeSession:
                 self.fleet.ui.print_message(line)
             raise ConfigError("cannot upgrade: no device can take a release; nothing was signed")
         plan.check_hub_version(self.fleet.snapshot.hub_info(), usable)
+        ledger = self.fleet.snapshot.documents("deployment/", "stop/")
+        for release in usable:
+            plan.check_holds(ledger, release.schema, f"cannot install {release.version}")
         plan.check_staged_releases(self.fleet.snapshot.deployments().values(), usable)
         groups = [plan.devices_to_change(each, self.nodes) for each in usable]
         is_new = orders.needs_signature(usable, self.before, self.progress, sum(map(len, groups)))

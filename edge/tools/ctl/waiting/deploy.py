@@ -114,7 +114,7 @@ class Update(RevisionStep, kw_only=True):
 
     def _without_other_switches(self, view: RolloutView) -> RolloutView:
         """Drop the layout switches of the sites that the revision does not concern."""
-        sites = {e.site for e in view.units if e.slot == self.moved_slot} | {self.changed_site}
+        sites = {e.site for e in view.units if e.slot == self.moved_slot}
         if not (view.switches and any(sites)):
             return view
         return replace(view, switches=tuple(each for each in view.switches if each.site in sites))

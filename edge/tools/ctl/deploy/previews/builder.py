@@ -55,7 +55,8 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = make_deploy_plan(before, deployment, planned.placement, planned.current_nodes, older)
     plan = mark_kept_containers(plan, before, deployment, older, impact_input.nodes)
     rows = request.expected_status(fleet.snapshot)
-    plan = switch_plan.add_switches(plan, impact_input, planned.in_use, rows.replicas)
+    updated = (row for row in rows.replicas if row.slot in planned.current_nodes)  # not held
+    plan = switch_plan.add_switches(plan, impact_input, planned.in_use, updated)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input)
