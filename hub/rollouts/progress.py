@@ -344,8 +344,9 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
 
 def _is_timed(inputs: RolloutInput, delays: Delays) -> bool:
     """Return whether the progress deadline runs, which it does while progress is possible."""
-    is_over = inputs.memory.verdict or is_promotable(inputs) or inputs.scope.is_default
-    if is_over or not (inputs.scope.units or inputs.scope.has_pinned):
+    scope = inputs.scope
+    is_over = inputs.memory.verdict or is_promotable(inputs) or scope.is_default
+    if is_over or not (scope.units or scope.has_pinned or scope.has_held_sites):
         return False
     if replicas_awaiting_hours(inputs):
         return False

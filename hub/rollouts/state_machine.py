@@ -324,7 +324,10 @@ def _wait_reason(inputs: RolloutInput) -> str:
         return "waiting to learn which devices are online"
     if not scope.units:
         pinned = f"no replica is on a device that can run revision {scope.version}"
-        return pinned if scope.has_pinned else "no device runs this deployment yet"
+        unused = (
+            "every site is held" if scope.has_held_sites else "no device runs this deployment yet"
+        )
+        return pinned if scope.has_pinned else unused
     return _describe_awaited_replicas(inputs)
 
 

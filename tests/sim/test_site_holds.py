@@ -412,17 +412,22 @@ def test_held_site_gets_the_secrets_that_the_newest_revision_has_dropped(world) 
         return set(web.secrets.values())
 
     assert set_secret("old", "one") == set_secret("kept", "same") == ExitCode.OK
-    assert deploy(world, {"web": app(1) | {"secrets": ["old", "kept"]}}) == ExitCode.OK
+    assert (
+        deploy(world, {"web": app(1) | {"secrets": {"old": "$OLD", "kept": "$KEPT"}}})
+        == ExitCode.OK
+    )
     assert hold(world, "b") == ExitCode.OK
-    assert deploy(world, {"web": app(2) | {"secrets": ["kept"]}}) == ExitCode.OK
+    assert deploy(world, {"web": app(2) | {"secrets": {"kept": "$KEPT"}}}) == ExitCode.OK
     assert run(world, "secret remove shop/old --yes") == ExitCode.FAILURE
-    assert set_secret("old", "two") == ExitCode.OK
+    assert set_secret("kept", "new") == ExitCode.OK
+    assert values_at_b() == {b"one", b"new"}
+    set_secret("old", "two")  # it cannot wait for a secret that the newest revision lacks
     world.run_for(60)
-    assert values_at_b() == {b"two", b"same"}
+    assert values_at_b() == {b"two", b"new"}
     world.replace_device("n2")
     assert run(world.run_for(30), "secret sync --yes") == ExitCode.OK
     world.run_for(60)
-    assert values_at_b() == {b"two", b"same"}
+    assert values_at_b() == {b"two", b"new"}
 
 
 @long
@@ -443,3 +448,17 @@ def test_hold_starts_no_job_and_the_plan_leaves_the_site_out(world) -> None:
     assert starts_at(world, "b") == 2
     assert hold(world, "b", "--off") == ExitCode.OK
     assert starts_at(world, "b") == 4
+
+
+@long
+@sites(a=2, b=2)
+def test_move_is_refused_only_at_the_held_site(world) -> None:
+    def move(site: str, nodes: set[str]) -> int:
+        slot = f"shop/web~{site}"
+        (target,) = nodes - {e.node for e in world.container_runs if e.is_running}
+        return run(world, f"move {slot} --to {target} --yes --timeout 60s")
+
+    assert deploy_app(world, 1) == hold(world, "b") == deploy_app(world, 2) == ExitCode.OK
+    assert move("b", {"n3", "n4"}) == ExitCode.FAILURE
+    assert move("a", {"n1", "n2"}) == ExitCode.OK
+    assert starts_at(world, "b") == 1

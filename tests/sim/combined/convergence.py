@@ -114,12 +114,20 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
         allowances.add(Allowance.HALF_EDITED)
     halted = replace(halted, allowances=frozenset(allowances))
     wrong -= excuses.keys()
+    wrong -= _still_at_held_revision(facts, newest.name)
     down = (each.with_causes_of(old[each.subject]) for each in gaps if each.subject in wrong)
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
     down = (each if each.subject in started else each.with_halt() for each in down)
     mixed = (gap for site in sorted(switched) for gap in _mixed_layout_gaps(facts, newest, site))
     return [halted, *down, *mixed]
+
+
+def _still_at_held_revision(facts: Facts, name: str) -> set[str]:
+    """Return the replicas that run the revision of a former hold, until a rollout reaches them."""
+    holds = {(each.site, each.revision) for each in facts.holds.since(name, 0.0)}
+    running = (each for each in facts.runs(name) if each.is_running)
+    return {e.slot for e in running if (facts.devices[e.node].site, e.version) in holds}
 
 
 def _with_causes_of_gate(facts: Facts, newest: Deployment, gaps: list[Gap]) -> list[Gap]:
@@ -335,13 +343,14 @@ def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:
             causes = frozenset(find_causes(facts, revision, slot, workload))
             if _has_left_takeover_behind(facts, own):
                 causes |= {Cause.UNKNOWN_TAKEOVER}
-            needed = with_dependencies(revision, workload)
-            related = frozenset(e.name for each in needed for e in placement_group(revision, each))
+            local = facts.revision_at_site(revision, slot)
+            needed = with_dependencies(local, workload)
+            related = frozenset(e.name for each in needed for e in placement_group(local, each))
             is_outage = not workload.run and not any(e.is_running for e in own)
             yield Gap(slot, f"of revision {revision.version} {text}", causes, related, is_outage)
-    if revision.together:
-        for text in invariants.find_colocation_violations(runs, [revision.name]):
-            yield Gap(revision.name, text)
+    grouped = [each for each in runs if facts.revision_at_site(revision, each.slot).together]
+    for text in invariants.find_colocation_violations(grouped, [revision.name]):
+        yield Gap(revision.name, text)
 
 
 def find_allowances(facts: Facts, gaps: list[Gap]) -> Iterator[Allowance]:
@@ -403,6 +412,8 @@ def _job_gap(facts: Facts, workload: Workload, runs: list[ContainerRun]) -> str:
 def find_causes(
     facts: Facts, revision: Deployment, slot: str, workload: Workload
 ) -> Iterator[Cause]:
+    if workload.name in (held := facts.revision_at_site(revision, slot)).workloads_by_name:
+        revision = held
     for needed in with_dependencies(revision, workload):
         if is_bad(needed):
             yield Cause.BAD_REVISION

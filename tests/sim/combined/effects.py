@@ -29,7 +29,7 @@ def check_deployed(facts: Facts, revision: Deployment, process: Process) -> Iter
     began_at = process.began_at
     held = _held_sites(facts, revision.name, began_at)
     for slot, workload in facts.slots(revision):
-        if facts.last_site(slot) in held:
+        if held and facts.is_held(slot, workload, held):
             continue
         if facts.stops.was_stopped(slot, facts.site_of_slot(slot), began_at - REPORT_DELAY):
             continue

@@ -6,7 +6,7 @@ a rollback from the events.
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from itertools import product
@@ -250,11 +250,22 @@ class Facts:
     def _slots_under_holds(self, revision: Deployment) -> Iterator[tuple[str, Workload]]:
         holds = self.holds.current(revision.name)
         for slot, workload in self.signed_slots(revision):
-            if not holds or self.last_site(slot) not in holds:
+            if not (holds and self.is_held(slot, workload, holds)):
                 yield slot, workload
         for site, number in holds.items():
             slots = self.signed_slots(self.revisions[revision.name, number])
             yield from (each for each in slots if self.last_site(each[0]) == site)
+
+    def is_held(self, slot: str, workload: Workload, sites: Container[str]) -> bool:
+        """Return whether a replica is at one of the held ``sites``, or may run nowhere else."""
+        allowed = [self.devices[each].site for each in self.allowed_devices(slot, workload)]
+        return self.last_site(slot) in sites or (bool(allowed) and all(e in sites for e in allowed))
+
+    def revision_at_site(self, revision: Deployment, slot: str) -> Deployment:
+        """Return the revision on which a replica's site is held, or else ``revision``."""
+        holds = self.holds.current(revision.name)
+        number = holds.get(self.last_site(slot)) if holds else None
+        return self.revisions[revision.name, number] if number else revision
 
     def last_site(self, slot: str) -> str:
         """Return a replica's site. A numbered replica belongs to the one at which it last ran."""

@@ -17,6 +17,7 @@ from edge.placement import Load, colocation, data_moves, volumes
 from edge.placement.left_behind import LeftBehindVolume
 from edge.tools.ctl.deploy import pipeline
 from edge.tools.ctl.deploy.loading.request import DeployRequest
+from edge.tools.ctl.deploy.planning import site_stops
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
@@ -63,6 +64,7 @@ def prepare_reassignment(
     If the replica would not move, raises `CommandExit` with a message that begins with ``problem``.
     ``repeats_jobs`` is for a restore, whose data may lack the work of finished run-once jobs.
     """
+    _require_no_hold(fleet, slot, node, problem)
     progress = _fetch_progress(fleet, slot)
     current = progress.effective
     if not (progress.is_rolled_back or progress.is_done):
@@ -92,6 +94,7 @@ def prepare_data_move(fleet: Fleet, unit: Sequence[str], node: str) -> PreparedD
     progress = _fetch_progress(fleet, unit[0])
     current = progress.effective
     problem = f"cannot move {unit[0]} to {node}"
+    _require_no_hold(fleet, unit[0], node, problem)
     _require_no_rollout(fleet, progress, unit[0], problem)
     terms = {row.slot: row.term for row in fleet.snapshot.replicas() if row.wanted}
 
@@ -119,10 +122,22 @@ def _fetch_progress(fleet: Fleet, slot: str) -> CurrentRevision:
     return progress
 
 
+def _require_no_hold(fleet: Fleet, slot: str, node: str, problem: str) -> None:
+    """Raise if the replica or its next device is at a held site, which gets no new revision."""
+    name = deployment_of(slot)
+    sites = {row.site for row in fleet.snapshot.replicas() if row.slot == slot}
+    sites.update(row.site for row in fleet.snapshot.nodes() if row.name == node)
+    if held := sites.intersection(site_stops.fetch_holds(fleet.snapshot, name)):
+        why = f"that needs a new revision, but site {min(held)} is held"
+        advice = f"drain the device, or run `edgectl rollout hold {name} --site {min(held)} --off`"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
+
+
 def _require_no_rollout(fleet: Fleet, progress: CurrentRevision, slot: str, problem: str) -> None:
     name = progress.newest.name
     revision = progress.newest.version
-    rows = [row for row in fleet.snapshot.replicas() if row.deployment == name]
+    held = site_stops.fetch_holds(fleet.snapshot, name)
+    rows = [e for e in fleet.snapshot.replicas() if e.deployment == name and e.site not in held]
     if progress.rollout and progress.rollout.awaits_only_sites:  # the others keep their window
         sites = {row.site for row in rows if row.slot == slot}
         rows = [row for row in rows if row.site in sites]

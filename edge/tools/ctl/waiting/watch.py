@@ -81,6 +81,7 @@ class _RevisionWatch:
         self._began_at = time.monotonic()
         self._log = live.PlainTextProgressView(self._notify)
         self._update = next((each for each in steps if isinstance(each, Update)), None)
+        self._omits_held_sites = self._update is not None  # new secret values do reach them
         self._shown: RolloutView | None = None
         self._logged: set[str] = set()
         self._status: Status | None = None
@@ -91,7 +92,7 @@ class _RevisionWatch:
 
     def fetch(self, etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
         rows, etag = self._fetch_rows(etag, wait)
-        if rows and rows.status.held_sites:
+        if rows and rows.status.held_sites and self._omits_held_sites:
             rows = DeploymentRows(sites.without_held_sites(rows.status), rows.rollout)
         return rows, etag
 
