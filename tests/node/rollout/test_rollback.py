@@ -44,10 +44,14 @@ def running_revision(state: BakeState, **revisions: int) -> int:
 
 
 def test_rolls_back_to_the_signed_target_or_the_previous_revision():
-    bad = BakeState(bad=failed(SLOT, 3))
+    bad = BakeState(bad=failed(SLOT, 3), proved={SLOT: 2})
     assert running_revision(BakeState(), v3=2, v2=1) == 3
     assert running_revision(bad, v3=2, v2=1) == 2
     assert running_revision(BakeState(bad=failed(SLOT, 3), before={SLOT: 1}), v3=2, v1=0) == 1
+
+
+def test_failed_first_start_is_not_rolled_back():
+    assert running_revision(BakeState(bad=failed(SLOT, 3)), v3=2, v2=1) == 3
 
 
 def test_failed_revision_stays_without_a_rollback_target():

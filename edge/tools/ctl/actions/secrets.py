@@ -35,7 +35,7 @@ def sync_secrets(
         fleet.ui.print_message(f"warning: skipped {name}: cannot verify it; deploy it again")
     selected = (deployments[deployment],) if deployment else fleet.permitted_deployments()
     parts = [] if deployment else [distributor.approve_pending_devices()]
-    selected = [*selected, *(held for each in selected for held in fetch_held(fleet, each))]
+    selected = (*selected, *(held for each in selected for held in fetch_held(fleet, each)))
     parts += [distributor.seal_for_deployment(each) for each in selected]
     registries = login_recipients.registry_login_prefixes(selected)
     registry_logins.fetch_logins(fleet, registries)
