@@ -4,13 +4,23 @@ The replica is then updated like any other: in the site's update window, and whe
 not busy. `hub.placement.site_revisions` does the same for a site that is held or must switch.
 """
 
+from msgspec.structs import replace
+
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 from hub.rollouts.inputs import FleetSnapshot, RolloutSpec
 from hub.rollouts.models import RolloutReplica
 
 
-def revision_to_start(
+def with_site_revision(
+    spec: RolloutSpec, snapshot: FleetSnapshot, unit: RolloutReplica, device: DeviceStatus
+) -> RolloutReplica:
+    """Return a replica as if it had its site's revision, if it has yet to start on a new device."""
+    revision = _revision_to_start(spec, snapshot, unit, device)
+    return replace(unit, assigned=revision, site_revision=revision) if revision else unit
+
+
+def _revision_to_start(
     spec: RolloutSpec, snapshot: FleetSnapshot, unit: RolloutReplica, device: DeviceStatus
 ) -> int:
     """Return the old revision at which a replica must first run on a blank device, or 0.

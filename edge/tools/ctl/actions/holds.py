@@ -6,9 +6,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow
-from edge.documents import Deployment, SiteStop, schemas
+from edge.documents import Control, Deployment, SiteStop, schemas
 from edge.errors import ConfigError, TrustError
+from edge.model.substitution import workload_at_site
 from edge.names import matches_site
+from edge.rollout.replacement import can_keep_container
 from edge.rollout.waves import wave_of
 from edge.tools.ctl.deploy.planning import site_stops
 from edge.tools.ctl.deploy.revisions import wave_resolution
@@ -63,18 +65,63 @@ def prepare(fleet: Fleet, name: str, site: str, to: int | None, *, is_off: bool)
 
 
 def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
-    """Return the newest revision that has started at a site, or the current one if none has.
+    """Return the newest revision that has changed a site's containers, or else the current one.
 
     So a half-updated site finishes its update, and no old program opens migrated data. A revision
     does not count if it is being rolled back, or awaits its blue-green promotion.
     """
     newest = current.newest
     rows = sites.replicas_at(fleet.snapshot.replicas(newest.name), site)
-    running = {min(row.revision, row.wanted or row.revision) for row in rows} - {0}
+    running = {(min(row.revision, row.wanted or row.revision), row.workload) for row in rows}
     is_unpromoted = not current.is_done and wave_resolution.awaits_promotion(newest, None)
-    if current.is_rolled_back or is_unpromoted:
-        return max(running - {newest.version}, default=newest.fallback)
-    return max(running, default=newest.version)
+    is_rejected = current.is_rolled_back or is_unpromoted
+    numbers = sorted({number for number, _ in running} - {0, newest.version if is_rejected else 0})
+    if not numbers[1:]:
+        return max(numbers, default=newest.fallback if is_rejected else newest.version)
+    revisions = {e: old_revisions.fetch_unverified_revision(fleet, newest.name, e) for e in numbers}
+
+    def keeps_container(name: str, *pair: int) -> bool:
+        specs = (each.workloads_by_name.get(name) for e in pair if (each := revisions[e]))
+        local = [workload_at_site(each, site) for each in specs if each]
+        return len(local) == len(pair) and can_keep_container(local[0], local[1])
+
+    for candidate in numbers[:-1]:  # a replica takes a revision early if that does not change it
+        later = ((number, name) for number, name in running if number in numbers[1:])
+        if all(keeps_container(name, candidate, e) for e, name in later if e > candidate):
+            return candidate
+    return numbers[-1]
+
+
+def _open_next_wave(fleet: Fleet, current: CurrentRevision, order: SiteStop) -> Control | None:
+    """Return the command that lets a rollout go on, if its wave would wait only for held sites.
+
+    The first wave is skipped only if no other site is left, because nothing has passed before it.
+    """
+    newest = current.newest
+    rollout = current.rollout
+    is_moving = rollout is not None and rollout.phase in {"rolling", "waiting"}
+    if not (rollout and newest.rollout and is_moving) or order.held_at in {0, newest.version}:
+        return None
+    others = [unit for unit in rollout.units if unit.site != order.site]
+    opened = [unit for unit in others if unit.wave <= rollout.wave]
+    is_emptied = all(unit.wave < rollout.wave for unit in opened) and any(e.proved for e in opened)
+    if rollout.wave == rollout.waves or (others and not is_emptied):
+        return None
+    stream = f"control/{newest.name}"
+    before = fleet.snapshot.documents(stream, warn=False).controls.get(newest.name)
+    command = Control(
+        fleet=newest.fleet,
+        name=newest.name,
+        version=fleet.store.next_document_version(stream),
+        target=newest.version,
+        action="resume",
+        issued_at=fleet.now(),
+        wave=rollout.wave if others else rollout.waves - 1,  # it counts from 0
+        scope=newest.scope,
+    )
+    if before is None or before.target != newest.version:
+        return command
+    return replace(command, action=before.action, emergency=before.emergency)
 
 
 def _check_devices(fleet: Fleet, order: SiteStop, devices: list[NodeRow], problem: str) -> None:
@@ -117,7 +164,9 @@ def _canary_warnings(
     if all(wave_of(newest.name, rollout, each.name, each.site) for each in devices):
         return
     advice = f"deploy {newest.name} again to choose another"
-    if not (current.has_passed or current.is_rolled_back or order.held_at == newest.version):
+    units = current.rollout.units if current.rollout else ()
+    is_awaited = any(unit.site != order.site for unit in units) and order.held_at != newest.version
+    if is_awaited and not (current.has_passed or current.is_rolled_back):
         yield f"{order.site} is the canary of revision {newest.version}, which may stall; {advice}"
     elif newest.grant:
         yield f"{order.site} is the canary of deploy keys, whose releases may stall; {advice}"
@@ -129,7 +178,8 @@ def submit(fleet: Fleet, prepared: PreparedHold, timeout: float | None) -> None:
     name = order.name
     before = sites.replicas_at(fleet.snapshot.replicas(name), order.site)
     if prepared.is_new:
-        fleet.submit(order)
+        command = _open_next_wave(fleet, prepared.current, order)
+        fleet.submit(order, *([command] if command else []))
     stored = [e for e in fleet.ledger.newest(SiteStop).values() if e.stream == order.stream]
     if not stored:
         return  # the site was never held

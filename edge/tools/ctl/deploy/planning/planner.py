@@ -10,6 +10,7 @@ from contextlib import suppress
 import msgspec
 
 from edge import placement
+from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.errors import RequestError, TrustError
 from edge.model import Workload
@@ -53,6 +54,8 @@ class PlannedRevision(msgspec.Struct, frozen=True, kw_only=True):
     secret_changes: SecretChanges
     placement: Placement
     current_nodes: Mapping[Slot, NodeName]
+    updated_replicas: Sequence[ReplicaRow]
+    """The replicas outside held sites. `placement` and `current_nodes` omit those sites too."""
     scheduling: FailoverInput
     failover: FailoverPlan
     site_conflicts: tuple[SitePortConflict, ...]
@@ -130,6 +133,7 @@ def _schedule(
         secret_changes=sealed,
         placement=placed,
         current_nodes=where,
+        updated_replicas=[row for row in rows.replicas if row.site not in held],
         scheduling=inputs,
         failover=failover,
         site_conflicts=conflicts,

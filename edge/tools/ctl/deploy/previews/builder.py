@@ -55,17 +55,15 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = make_deploy_plan(before, deployment, planned.placement, planned.current_nodes, older)
     plan = mark_kept_containers(plan, before, deployment, older, impact_input.nodes)
     rows = request.expected_status(fleet.snapshot)
-    updated = (row for row in rows.replicas if row.slot in planned.current_nodes)  # not held
-    plan = switch_plan.add_switches(plan, impact_input, planned.in_use, updated)
+    plan = switch_plan.add_switches(plan, impact_input, planned.in_use, planned.updated_replicas)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input)
     staged_rows = rows.replicas if plan.is_new_version and deployment.fallback else ()
     unset = targets.describe_missing(sealed.missing)
-    scheduled = set(map(workload_of, planned.scheduling.places))  # perhaps only at held sites
     plan = replace(
         plan,
-        hopeless=tuple(name for name in plan.hopeless if name not in scheduled),
+        hopeless=_unschedulable(plan, planned),
         warnings=(
             *plan.warnings,
             *wave_resolution.failing_target_warnings(deployment, staged_rows),
@@ -105,6 +103,12 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         has_failed=planned.has_failed,
         uploader=request.uploader,
     )
+
+
+def _unschedulable(plan: DeployPlan, planned: PlannedRevision) -> tuple[str, ...]:
+    """Return the workloads that have no device, not even at a held site."""
+    scheduled = set(map(workload_of, planned.scheduling.places))
+    return tuple(name for name in plan.hopeless if name not in scheduled)
 
 
 def _repeated_job_notes(planned: PlannedRevision) -> list[str]:
