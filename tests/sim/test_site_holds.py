@@ -147,13 +147,12 @@ def test_hold_returns_one_site_to_an_earlier_revision_with_its_values(world) -> 
 
 @long
 @three_sites
-def test_undo_scale_and_apply_keep_a_hold(world) -> None:
+def test_undo_and_apply_keep_a_hold(world) -> None:
     assert deploy_app(world, 1) == deploy_app(world, 2) == ExitCode.OK
     assert hold(world, "b") == ExitCode.OK
     assert run(world, "rollout undo shop --yes --timeout 90s") == ExitCode.OK
     assert builds(world) == {"a": "1", "b": "2", "c": "1"}
     assert run(world, "rollout undo shop --to 1 --yes --timeout 90s") == ExitCode.OK
-    assert run(world, "stop shop --yes") == run(world, "start shop --yes") == ExitCode.OK
     Path("fleet").mkdir()
     table = {"name": "shop", "workload": {"web": app(3)}, "rollout": BY_SITE}
     Path("fleet/shop.toml").write_text(toml.format_manifest(table))

@@ -156,6 +156,7 @@ def _check_draft(
         leader_problem
         or (_file_problem(fleet, request, planned, draft) if is_manifest else "")
         or _remount_problem(draft, is_manifest=is_manifest)
+        or site_exceptions.find_unreachable_stop(fleet, draft.running, draft.deployment)
         or ("" if request.leaves_data else refusal.format_refusal(separations))
         or _outdated_site_problem(planned, draft, is_manifest=is_manifest)
         or unset_secret_problem(draft.running, draft.deployment, missing, replicas)

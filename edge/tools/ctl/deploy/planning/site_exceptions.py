@@ -9,7 +9,7 @@ from edge.documents import Deployment, SiteStop
 from edge.errors import ConfigError, RequestError, TrustError
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.deploy.planning import site_stops
-from edge.tools.ctl.deploy.revisions import stopped_sites, stored_holds
+from edge.tools.ctl.deploy.revisions import overrides, stopped_sites, stored_holds
 from edge.tools.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.rollout import current_revision
@@ -39,6 +39,18 @@ def with_holds(fleet: Fleet, request: DeployRequest) -> DeployRequest:
         return replace(request, workloads=stored_holds.carry_holds(source, request.workloads))
     except ConfigError as error:
         raise ConfigError(f"cannot deploy {request.name}: {error}") from error
+
+
+def find_unreachable_stop(fleet: Fleet, before: Deployment | None, after: Deployment) -> str:
+    """Return why a revision cannot stop workloads everywhere, or "". A held site would miss it.
+
+    UNTIL 0.8.0: `edgectl stop` signs a revision while a device runs release 0.6.0.
+    """
+    earlier = overrides.stopped_workloads(before) if before else []
+    if set(overrides.stopped_workloads(after)).issubset(earlier):
+        return ""
+    held = join_truncated(site_stops.fetch_holds(fleet.snapshot, after.name))
+    return held and f"this stop would not reach the held site {held}; stop each site with --site"
 
 
 def _revision_in_force(fleet: Fleet, newest: Deployment) -> Deployment:
