@@ -1,6 +1,6 @@
 """Ends a hold that `edgectl` 0.6.0 has stored in a revision. That takes a new revision.
 
-UNTIL 0.8.0, like `edge.tools.ctl.deploy.revisions.stored_holds`.
+UNTIL 0.8.0: later releases store no hold in a revision.
 """
 
 from collections.abc import Sequence

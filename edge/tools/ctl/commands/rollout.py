@@ -216,7 +216,7 @@ def hold(  # noqa: PLR0913 - one parameter for each option
         held_at = prepared.order.held_at or None
         for warning in prepared.warnings:
             terminal.print_message(f"warning: {warning}")
-        if is_off and site in signed.held_sites:  # UNTIL 0.8.0
+        if is_off and site in signed.held_sites:  # UNTIL 0.8.0: a hold of release 0.6.0
             draft = stored_holds.prepare_release(fleet, prepared.current, site)
             confirmation.confirm_deploy(draft, is_yes=yes, is_wide=opts.is_wide)
             submission.sign_and_submit_deploy(fleet, draft)

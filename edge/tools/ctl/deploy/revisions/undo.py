@@ -62,7 +62,7 @@ def previous_content(
             and _content(parent) == content
             and parent.held_sites != newest.held_sites
         ):
-            problem = f"revision {newest.version} only changed a hold"  # UNTIL 0.8.0
+            problem = f"revision {newest.version} only changed a hold"  # as release 0.6.0 does
             advice = "use `edgectl rollout hold`, or choose a revision with --to"
             raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
         is_command = bool(summarise_commands(revision))
