@@ -31,13 +31,14 @@ type Layout = frozenset[Row]
 
 
 def signed_row(revision: Deployment, workload: Workload) -> Row:
+    group = revision.workloads if revision.together else (workload,)
     return Row(
         name=workload.name,
         separator=_separator(workload.every),
         failover=workload.failover,
         volumes=frozenset(each.source for each in workload.volumes if not each.read_only),
         is_grouped=revision.together,
-        is_replicated=bool(workload.replicate),
+        is_replicated=any(each.replicate for each in group),
         is_job=bool(workload.run),
         has_leader=bool(workload.leader),
     )
@@ -56,17 +57,22 @@ def is_layout_edit(before: Layout, after: Layout) -> bool:
 
 def is_switch(before: Layout, after: Layout, site_size: int) -> bool:
     """Return whether a site makes a layout edit as a whole, and not each device alone."""
-    old_names = {each.name for each in before}
-    new_names = {each.name for each in after}
-    may_rename = bool(old_names - new_names and new_names - old_names)
+    old_ids = {(each.name, each.separator) for each in before}
+    new_ids = {(each.name, each.separator) for each in after}
+    may_rename = bool(old_ids - new_ids and new_ids - old_ids)
+    is_regrouped = len({each.is_grouped for each in before | after}) > 1
+    rows = before ^ after
 
-    def is_local(row: Row) -> bool:
+    def needs_neighbours(row: Row) -> bool:
+        has_new_mode = any(e.name == row.name and e.failover != row.failover for e in rows)
+        if not (row.volumes or row.is_grouped or row.failover == "strict" or has_new_mode):
+            return False
         is_per_device = row.separator == "@" and not row.has_leader
         is_alone = row.separator == "~" and site_size == 1
-        is_pinned = row.failover == "none" and not (row.is_replicated or row.is_grouped)
-        return is_per_device or is_alone or (is_pinned and not may_rename)
+        is_pinned = row.failover == "none" and not (row.is_replicated or is_regrouped or may_rename)
+        return not (is_per_device or is_alone or is_pinned)
 
-    return is_layout_edit(before, after) and not all(map(is_local, before ^ after))
+    return any(map(needs_neighbours, rows))
 
 
 def has_layout_edit(script: Script) -> bool:

@@ -68,7 +68,10 @@ def _starts_too_early(facts: Facts, running: ContainerRun, started: ContainerRun
         return False
     if not is_switch(facts, old, new, started.node):
         has_new_rows = _has_other_row(facts, running, new) and _has_other_row(facts, started, old)
-        return running.node == started.node and has_new_rows
+        is_successor = program(facts.workload(running)) == program(facts.workload(started))
+        is_replaced = is_successor and running.slot not in dict(facts.slots(new))
+        is_same = is_replaced or running.slot == started.slot
+        return running.node == started.node and has_new_rows and is_same
     if running.node == started.node:
         return True
     # A device that has missed the switch goes on with the layout that its site has left.
