@@ -23,6 +23,11 @@ class Row:
     is_job: bool
     has_leader: bool = False
 
+    @property
+    def has_state(self) -> bool:
+        """Return whether data, a group or a lease ties the replicas to a device."""
+        return bool(self.volumes) or self.is_grouped or self.failover == "strict"
+
     def needs_new_container(self, other: Row) -> bool:
         return replace(self, is_replicated=other.is_replicated) != other
 
@@ -65,7 +70,7 @@ def is_switch(before: Layout, after: Layout, site_size: int) -> bool:
 
     def needs_neighbours(row: Row) -> bool:
         has_new_mode = any(e.name == row.name and e.failover != row.failover for e in rows)
-        if not (row.volumes or row.is_grouped or row.failover == "strict" or has_new_mode):
+        if not (row.has_state or has_new_mode):
             return False
         is_per_device = row.separator == "@" and not row.has_leader
         is_alone = row.separator == "~" and site_size == 1
