@@ -9,6 +9,8 @@ blue-green rollout is exempt, because its manifest must confirm shared volumes.
 - If both are still assigned with the volume, the workload with the newer revision gets it. If that
   revision has failed, the other workload does.
 - A running job is allowed to finish.
+
+The same holds for a ``strict`` program that may have moved to another workload.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -18,7 +20,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.documents import Deployment
-from edge.placement import volumes
+from edge.placement import layouts, volumes
 from edge.placement.replica_revisions import RevisionsByKey
 from node.containers.container_spec import HostSettings, spec_digest
 from node.containers.replica import Blocker, Container, HoldEffect, Replica, RuntimeSnapshot
@@ -44,7 +46,8 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
         """Return the replicas, with holds that keep two workloads from writing to one volume."""
         held = dict(self.replicas)
         for replica in self.replicas.values():
-            if not volumes.writable_mount_sources(replica.workload):
+            workload = replica.workload
+            if not (volumes.writable_mount_sources(workload) or workload.failover == "strict"):
                 continue
             for slot, hold in (*self._container_holds(replica), *self._replica_holds(replica)):
                 if hold not in held[slot].holds:
@@ -78,7 +81,7 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
         if container.deployment != replica.deployment or writer is None:
             return False
         if revision := self.container_revisions.get(container.id):
-            return is_volume_moved((revision, container.workload), writer)
+            return _exclude_each_other((revision, container.workload), writer)
         # The daemon has restarted during an update, and the container's revision is pruned.
         is_exclusive = _written(*writer) - _written(writer[0], container.workload)
         return bool(is_exclusive) and not self._has_run(replica)
@@ -88,7 +91,7 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
             return False
         one = self._writer(first)
         other = self._writer(second)
-        return one is not None and other is not None and is_volume_moved(one, other)
+        return one is not None and other is not None and _exclude_each_other(one, other)
 
     def _writer(self, replica: Replica) -> Writer | None:
         revision = self.revisions.get((replica.deployment, replica.version))
@@ -168,6 +171,14 @@ def is_volume_moved(first: Writer, second: Writer) -> bool:
     return bool((_written(*first) & _written(*second)) - shared)
 
 
+def _exclude_each_other(first: Writer, second: Writer) -> bool:
+    if is_volume_moved(first, second):
+        return True
+    old, new = sorted((first, second), key=lambda each: each[0].version)
+    # Only its own update asks a `busy` application before it stops.
+    return layouts.may_take_program(*old, *new) and not old[0].workloads_by_name[old[1]].busy
+
+
 def _written(revision: Deployment, name: str) -> set[str]:
     workload = revision.workloads_by_name.get(name)
     return set(volumes.writable_mount_sources(workload) if workload else ())
@@ -180,4 +191,6 @@ def _wait_hold(slot: str) -> Blocker:
 def _stop_hold(replica: Replica, successor: Replica) -> Blocker:
     effect: HoldEffect = "blocks start" if replica.workload.run else "stops"
     reason = f"revision {successor.version} gives its volume to {successor.slot}"
+    if not volumes.writable_mount_sources(successor.workload):
+        reason = f"it must stop before {successor.slot} starts"
     return Blocker("volume", effect, reason)

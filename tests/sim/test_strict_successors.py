@@ -282,6 +282,18 @@ def test_only_device_of_a_site_renames_alone(world, monkeypatch, is_bundled, kin
 
 
 @pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+@pytest.mark.parametrize("needs", [{}, {"needs": ["new"]}], ids=["alone", "needs"])
+def test_only_device_of_a_site_gives_a_name_to_another_program(world, monkeypatch, needs):
+    monkeypatch.setattr(runtime, "CONTAINER_STOP_SECONDS", (9.0, 9.0))
+    old = STRICT | {"every": "site"}
+    assert deploy(world, {"db": old}, {}) == ExitCode.OK
+    assert deploy(world, {"db": old | NEW_IMAGE | needs, "new": old}, {}) == ExitCode.OK
+    first, *later = world.container_runs
+    assert sorted(each.slot for each in later if each.is_running) == ["shop/db~a", "shop/new~a"]
+    assert all(first.ended_at <= each.began_at for each in later)
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
 def test_device_that_is_assigned_both_names_runs_one(world, monkeypatch):
     old = STRICT | {"every": "site"}
     assert deploy(world, {"db": old}, {}) == ExitCode.OK
