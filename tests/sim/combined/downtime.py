@@ -441,7 +441,9 @@ class DowntimeMonitor:
         runs = [each for each in facts.runs(request.revision.name) if each.node in alive]
         for name in {*request.workload.needs, *request.workload.site_needs}:
             own = [each for each in runs if workload_of(each.slot) == name]
-            needed = request.revision.workloads_by_name[name]
+            # At a held site, the replica is that of an older revision.
+            revisions = (request.revision, *facts.history(request.revision.name))
+            needed = next(filter(None, (each.workloads_by_name.get(name) for each in revisions)))
             if needed.run and request.revision.together and not own:
                 is_ready = not self._awaits_dependency(replace(request, workload=needed), alive)
             elif needed.run:

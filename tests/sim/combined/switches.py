@@ -61,16 +61,28 @@ def _starts_too_early(facts: Facts, running: ContainerRun, started: ContainerRun
     if (running.ended_at or inf) <= at or started.node not in facts.site_of(running.node):
         return False
     old = facts.revision(running)
+    last = facts.revision(started).version
+    between = (each for each in facts.history(old.name) if old.version < each.version < last)
+    keeping = (each for each in between if _is_unchanged(facts, running, each))
+    return all(_breaks_order(facts, running, each, started) for each in (old, *keeping))
+
+
+def _breaks_order(
+    facts: Facts, running: ContainerRun, old: Deployment, started: ContainerRun
+) -> bool:
+    """Return whether a start is too early for a site that comes from the revision ``old``."""
+    at = started.began_at
     new = facts.revision(started)
     if not _have_other_layouts(old, new):
         return False
-    if _fits_layout(facts, running, new, at) or _have_run_together(facts, running, started):
+    if _fits_layout(facts, running, new, at) or _is_unchanged(facts, started, old):
         return False
     if not is_switch(facts, old, new, started.node):
         has_new_rows = _has_other_row(facts, running, new) and _has_other_row(facts, started, old)
         is_successor = program(facts.workload(running)) == program(facts.workload(started))
         is_replaced = is_successor and running.slot not in dict(facts.slots(new))
-        is_same = _row(facts, running).has_state and (is_replaced or running.slot == started.slot)
+        is_exclusive = running.is_strict or _row(facts, started).has_state
+        is_same = is_exclusive and (is_replaced or running.slot == started.slot)
         return running.node == started.node and has_new_rows and is_same
     if running.node == started.node:
         return True
@@ -78,15 +90,6 @@ def _starts_too_early(facts: Facts, running: ContainerRun, started: ContainerRun
     may_be_left = new.version < old.version or facts.rolled_back_at(new) <= at
     has_missed_switch = may_be_left and may_outlast_switch(facts, started, old, at)
     return not (has_missed_switch or may_outlast_switch(facts, running, new, at))
-
-
-def _have_run_together(facts: Facts, running: ContainerRun, started: ContainerRun) -> bool:
-    """Return whether one revision has both containers: that of ``running``, or one since."""
-    old = facts.revision(running)
-    last = facts.revision(started).version
-    between = (each for each in facts.history(old.name) if old.version < each.version < last)
-    keeping = (each for each in between if _is_unchanged(facts, running, each))
-    return any(_is_unchanged(facts, started, each) for each in (old, *keeping))
 
 
 def _find_returns(facts: Facts, runs: list[ContainerRun]) -> Iterator[str]:
