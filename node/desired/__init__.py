@@ -12,7 +12,7 @@
 * `report` builds the status report for the hub.
 * `missed_revisions` infers that a replica without a revision record was updated elsewhere.
 * `site_layouts` chooses the site's revision, `switch_checks` verifies a switch to another layout,
-  and `switch_readiness` prepares for one.
+  and `switch_preparation` prepares for one.
 
 `node.reconcile.holds` decides whether a desired replica may start.
 """

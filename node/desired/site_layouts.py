@@ -23,50 +23,11 @@ from edge.names import deployment_of
 from edge.placement import layouts
 from edge.placement.replica_revisions import replica_spec
 from edge.trust import Ledger
+from node.desired.layout_records import Barrier, SiteLayout
 from node.device.state_files import StateFile, StateFolder
 from node.rollout.limits import AssignedReplicas
 from node.rollout.revision_rules import RolloutGates
 lazy from node.desired import switch_checks
-
-
-class Barrier(Struct, frozen=True, kw_only=True):
-    """This device's progress in a switch, and what its new replicas wait for."""
-
-    sources: tuple[int, ...]
-    previous: int
-    """The site's revision under which this device's containers may still run."""
-    waiting: tuple[str, ...]
-    """The workloads that must not run yet."""
-    has_old_replicas: bool = True
-    ends_leases: bool = True
-    owners: tuple[str, ...] = ()
-    added: tuple[str, ...] = ()
-    """The workloads that wait for the `owners`, even if those seem dead."""
-    exclusive: tuple[str, ...] = ()
-    """The workloads that wait for every device, even one that seems dead."""
-    is_stopped: bool = False
-    """Whether this device's old containers are gone."""
-    is_fenced: bool = False
-    """Whether this voter's promises to old replicas have ended, and it makes no more."""
-
-
-class SiteLayout(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A deployment's revision at this site, and the last switch that this device has accepted."""
-
-    revision: int
-    number: int = 0
-    first: int = 0
-    """The revision to which the site switched."""
-    newest: int = 0
-    """The newest revision at that time. All up to it, except `first`, count as another layout."""
-    changed: tuple[str, ...] = ()
-    """The workloads that the switch stopped or started."""
-    barrier: Barrier | None = None
-
-    def at_layout(self, version: int) -> int:
-        """Return ``version``, or `first` if that revision is from before the last switch."""
-        return self.first if 0 < version <= self.newest else version
-
 
 MAX_CACHED_DIFFERENCES = 256
 LAYOUTS_FILE = StateFile(
@@ -311,7 +272,13 @@ class SiteLayouts(Struct, kw_only=True):
         name = switch.deployment
         if not self.is_unaccepted(switch):
             return
-        record = switch_checks.accept(self, switch, places, gates())
+        known = switch_checks.KnownState(
+            ledger=self.ledger,
+            revision=self.revision,
+            record=self.records.get(name),
+            is_vouched=switch.number in self.accepted_elsewhere.get(name, {}).values(),
+        )
+        record = switch_checks.accept(known, switch, places, gates())
         if record and self._save(self.records | {name: record}):
             self.emit_event(
                 "switching", name, f"switching to the layout of revision {record.first}"

@@ -11,6 +11,9 @@ the revisions that it runs itself. It accepts a switch in these cases:
 Only a hold returns it to a revision that is too old for data which a default rollout has migrated.
 """
 
+from collections.abc import Callable
+
+from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.documents import Deployment
@@ -18,14 +21,24 @@ from edge.model.switches import Switch
 from edge.placement import layouts
 from edge.placement.layouts import LayoutChange
 from edge.trust import Ledger
-from node.desired.site_layouts import Barrier, SiteLayout, SiteLayouts
+from node.desired.layout_records import Barrier, SiteLayout
 from node.rollout import revision_rules
 from node.rollout.limits import AssignedReplicas
 from node.rollout.revision_rules import RolloutGates
 
 
+class KnownState(Struct, frozen=True, kw_only=True):
+    """What the device knows about the deployment of a switch."""
+
+    ledger: Ledger
+    revision: Callable[[str, int], Deployment | None]
+    record: SiteLayout | None
+    is_vouched: bool
+    """Whether a neighbour has accepted the switch."""
+
+
 def accept(
-    site: SiteLayouts, switch: Switch, places: AssignedReplicas, gates: RolloutGates
+    site: KnownState, switch: Switch, places: AssignedReplicas, gates: RolloutGates
 ) -> SiteLayout | None:
     """Return a deployment's record after a switch, or None if the device must not accept it yet."""
     name = switch.deployment
@@ -35,7 +48,7 @@ def accept(
         return None
     if gates.oldest_safe_revision(newest) > target.version != gates.held.get(name):
         return None
-    record = site.records.get(name)
+    record = site.record
     pending = record.barrier if record else None
     versions = {*switch.sources, *(e.version for e in places.values() if e.deployment == name)}
     versions.update((record.revision,) if record else ())
@@ -43,8 +56,7 @@ def accept(
     sources = [site.revision(name, version) for version in sorted(versions)]
     change = layouts.compare(filter(None, sources), target)
     own = site.revision(name, record.revision) if record else None
-    is_vouched = switch.number in site.accepted_elsewhere.get(name, {}).values()
-    if own and not (is_vouched or _is_allowed(site.ledger, own, target, change, gates)):
+    if own and not (site.is_vouched or _is_allowed(site.ledger, own, target, change, gates)):
         return None
     if all(sources):
         barrier = _barrier(change)

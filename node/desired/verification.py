@@ -33,7 +33,7 @@ from edge.documents import (
 from edge.errors import WireError
 from edge.model import ReplicaStatus
 from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, authority, judge
-from node.device.store import old_revisions_at_site
+from node.device.kept_revisions import old_revisions_at_site
 
 REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
 UNSTORED_DOCUMENT_TYPES: tuple[type[Document], ...] = (Report, Member, Voucher)

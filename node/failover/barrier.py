@@ -24,10 +24,10 @@ from edge.util import decoding
 from edge.util.text_utils import join_truncated
 from netmesh.view import MeshView
 from node.desired.agent import Agent
-from node.desired.site_layouts import Barrier, SiteLayout
+from node.desired.layout_records import Barrier, SiteLayout
 from node.failover.update_permits import GossipPublisher
 from node.lease.manager import LeaseManager
-lazy from node.desired import switch_readiness
+lazy from node.failover import switch_readiness
 
 GOSSIP_PREFIX = "layout:"
 POLL_INTERVAL = 0.25

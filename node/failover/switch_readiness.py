@@ -1,64 +1,17 @@
-"""Prepares this device for the layout switch that the hub has announced, and says if it is ready.
-
-The device pulls the images of its future replicas, and asks the ``busy`` probes of those that will
-stop. It creates no container, because the site still has its old layout.
-"""
+"""Says whether this device is ready for the layout switch that the hub has announced."""
 
 from collections.abc import Iterator
 
-from msgspec import Struct
-
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, conditions
-from edge.model.switches import Upcoming
-from edge.names import workload_of
 from edge.placement import layouts
 from edge.runs import dependencies
 from node.containers.replica import Blocker, Replica
-from node.desired import restart_requests
 from node.desired.agent import Agent
-from node.desired.restart_requests import PROBE_HOLD, RestartRequest
+from node.desired.restart_requests import PROBE_HOLD
 from node.desired.stages.update_holds import WINDOW_HOLD
+from node.desired.switch_preparation import Preparation
 from node.rollout import revision_rules
-
-
-class Preparation(Struct, frozen=True, kw_only=True):
-    """What this device needs before a switch."""
-
-    target: Deployment
-    replicas: tuple[Replica, ...]
-    """Its future replicas."""
-    stopping: tuple[ReplicaPlace, ...]
-    """The local replicas that will stop."""
-    requests: frozenset[RestartRequest]
-    """The stops that a busy application may delay."""
-
-
-def prepare(agent: Agent, notice: Upcoming) -> Preparation | None:
-    """Return what the device needs for a switch; None until it has the revision."""
-    name = notice.deployment
-    target = agent.layouts.revision(name, notice.revision)
-    if target is None:
-        return None
-    places = [
-        ReplicaPlace(
-            slot=e, deployment=name, workload=workload_of(e), version=target.version, term=1
-        )
-        for e in notice.slots
-    ]
-    running = [each for each in agent.revisions.values() if each.name == name]
-    local = [each for each in agent.assigned.values() if each.deployment == name]
-    versions = {each.version for each in local}
-    change = layouts.compare((e for e in running if e.version in versions), target)
-    stopping = tuple(each for each in local if each.workload in change.workloads)
-    requests = frozenset(
-        RestartRequest(each.slot, "update", target.version)
-        for each in stopping
-        if restart_requests.is_protected(name, each.workload, running)
-        if not any(stop.stops(each.slot) for stop in agent.site_stops())
-    )
-    replicas = agent.build_replicas(places, {(name, target.version): target})
-    return Preparation(target=target, replicas=replicas, stopping=stopping, requests=requests)
 
 
 def find_hold(agent: Agent, preparation: Preparation) -> Blocker | None:

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from netmesh.view import MeshView, Peer, PeerState
-from node.desired.site_layouts import Barrier
+from node.desired.layout_records import Barrier
 from node.failover.barrier import SiteProgress, SwitchProgress, awaited_devices
 
 AVAILABLE = Barrier(sources=(1,), previous=1, waiting=("db", "web"), ends_leases=False)

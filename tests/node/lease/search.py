@@ -18,7 +18,7 @@ from edge.documents import Voters
 from edge.names import Slot
 from edge.placement.quorum import quorum_size
 from netmesh.gossip import RESTART_GRACE_MAX
-from node.desired.site_layouts import Barrier, SiteLayout
+from node.desired.layout_records import Barrier, SiteLayout
 from node.failover.barrier import SwitchBarrier
 from node.lease.manager import DesiredLease, LeaseManager, OutgoingLeaseMessage
 from node.lease.protocol import LeaseMessage, Voter

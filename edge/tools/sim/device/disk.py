@@ -22,11 +22,11 @@ from edge.tools.sim.device.sickness import SimSickness
 from edge.trust import Accepted, Head, Known, Ledger, judge
 from node.device.event import Event
 from node.device.journal import MAX_EVENTS, Journal
+from node.device.kept_revisions import revisions_to_keep
 from node.device.state_files import StateFolder
 from node.device.store import (
     StateStore,
     obsolete_secrets,
-    revisions_to_keep,
 )
 from node.failover.state_store import STATE_FILE
 
