@@ -55,6 +55,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """The scheduler's view of the site's devices, including this one, by device ID."""
     awaiting_dependants: frozenset[str] = frozenset()
     """See `ObservedState.awaiting_dependants`. Their leases are renewed until they stop."""
+    switching: frozenset[Slot] = frozenset()
+    """The replicas whose containers, if any, are from before a layout switch and must stop."""
     own_verdict: Verdict = HEALTHY
     verdicts: Mapping[str, Verdict] = field(default_factory=dict)
     """The verdicts of the neighbours that are not healthy, by device ID."""

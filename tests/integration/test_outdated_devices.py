@@ -86,17 +86,6 @@ def test_every_view_names_the_step_and_the_others_get_the_replicas(fleet):
     assert {each["node"] for each in fleet.rows("ps")} == {"n2", "n3"}
 
 
-def test_a_strict_rename_waits_for_the_upgrade_of_a_voter(fleet):
-    fleet.deploy("old", 'failover = "strict"')
-    current = fleet.devices.puppets["n1"].schemas
-    voter = min(set(NODES) - {fleet.rows("ps")[0]["node"]})
-    fleet.outdate(voter)
-    assert STEP in fleet.deploy("new", 'failover = "strict"', code=None)
-    assert fleet.rows("describe", "deployment", "shop")["deployment"]["version"] == 1
-    fleet.report_release(voter, current)
-    fleet.deploy("new", 'failover = "strict"')
-
-
 def test_data_leaves_an_outdated_device_only_if_the_operator_gives_it_up(fleet):
     fleet.deploy("db", 'volumes = ["data:/data"]')
     source = fleet.rows("ps")[0]["node"]

@@ -35,8 +35,8 @@ def copies(lab: Lab) -> set[str]:
     return {each["deployment"] for each in rows if each["state"] == "copy" and each["age"]}
 
 
-def read(lab: Lab, name: str) -> str:
-    return lab.edgectl("exec", f"{name}/renamed", "--", "cat", "/data/f", code=None).stdout
+def read(lab: Lab, name: str, workload: str = "renamed") -> str:
+    return lab.edgectl("exec", f"{name}/{workload}", "--", "cat", "/data/f", code=None).stdout
 
 
 def test_it_starts_from_the_copy_by_failover_or_by_the_command_of_doctor(lab: Lab) -> None:
@@ -50,8 +50,9 @@ def test_it_starts_from_the_copy_by_failover_or_by_the_command_of_doctor(lab: La
     wait(lambda: "promote" in lab.edgectl("ps", "manual").stdout, "the outage", within=180)
     for name in FAILOVER:
         deploy(lab, name, "renamed", "5s")
-    wait(lambda: read(lab, "auto") == "rows\n", "the failover", within=120)
+    wait(lambda: read(lab, "auto", "web") == "rows\n", "the old name's failover", within=120)
     lab.edgectl("node", "revoke", "n1", "--yes")
+    wait(lambda: read(lab, "auto") == "rows\n", "the switch", within=120)
     wait(lambda: all(row["node"] for row in lab.rows("ps", "manual")), "the assignment")
     findings = json.loads(lab.edgectl("doctor", "-o", "json", code=1).stdout)
     (command,) = [each["advice"] for each in findings if "promote manual/" in each["advice"]]

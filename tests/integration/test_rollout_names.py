@@ -9,7 +9,7 @@ from tests.support.labs import wait
 
 pytestmark = pytest.mark.long
 
-# The database starts slowly, so that the pause comes before the update of the API.
+# The database starts slowly, so that the pause comes before the end of the first wave.
 PARK = """
 name = "park"
 together = false
@@ -97,15 +97,16 @@ def test_old_replicas_serve_in_a_pause_and_a_rollback_but_not_after_the_rollout(
         assert remedy in lab.edgectl("plan", bare).stdout
         renamed = lab.manifest("renamed", PARK.format(db="pg", tag=2, aliases=["store"], port=8081))
         lab.edgectl("deploy", renamed, "--yes", "--timeout", "1s", code=None)
+        expect(lab, CANARY, "")  # the switch of site a stops the old API too
         lab.edgectl("rollout", "pause", "park")
-        expect(lab, CANARY, "2")  # the old API, through the alias
+        expect(lab, CANARY, "2", port=8081)
         assert [request(lab, each, 8080) for each in LATER] == ["1"] * len(LATER)
 
         lab.lab("kill", "hub")
         manual_node.end_daemon(lab, "n3")
         lab.lab("start", "n3")
         expect(lab, ("n3", "n4"), "1")
-        expect(lab, CANARY, "2")
+        expect(lab, CANARY, "2", port=8081)
         lab.lab("boot", "hub")
         wait(lambda: rollouts.rollout_status(lab, "park"), "the hub", every=1)
 

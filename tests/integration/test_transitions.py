@@ -19,6 +19,7 @@ from tests.support.strict_shop import (
     checked_writers,
     deploy,
     wait_for_replicas,
+    write_manifest,
 )
 from tests.support.writer_log import TIMEOUT, WriterLog
 
@@ -48,7 +49,8 @@ def test_rename_during_a_split_has_one_writer(site: Lab, has_data: bool) -> None
         else:
             site.lab("partition", owner, "hub,broker")
             wait(lambda: any(e["kind"] == "silent" for e in events(site)), "a lost link", every=2)
-        deploy(site, settings, name="store")
+        renamed = write_manifest(site, settings, "store")
+        site.edgectl("deploy", "--yes", "--timeout=3m", "--now", renamed)
         log.wait_for_write(besides=owner if has_data else "")
         time.sleep(LEASE)
         site.lab("heal")

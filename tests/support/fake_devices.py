@@ -14,9 +14,12 @@ from contextlib import contextmanager
 from random import Random
 from typing import Any
 
+from msgspec.structs import replace
+
 from edge import documents, envelope, joinfile, tls, topics, trust
 from edge.documents import Assignment, Member, Report, Secret
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
+from edge.model.switches import LayoutStatus
 from edge.mqtt.client import Connected, MqttClient, MqttMessage
 from edge.mqtt.connection import MqttSettings
 from edge.names import FleetName, NodeName
@@ -65,6 +68,7 @@ class FakeDevice:
         self.received: Counter[str] = Counter()
         """Bytes by the last part of their topic."""
         self.on_stored: Callable[[bytes], None] = lambda _: None
+        self._layouts: dict[str, LayoutStatus] = {}
         self._seq = 0
         self._broker: MqttClient | None = None
 
@@ -171,11 +175,22 @@ class FakeDevice:
         self.ledger.record(verdict)
         if isinstance(document, Assignment):
             self.workloads = document.replicas
+            self._follow_switches(document)
         if isinstance(document, Secret) and not document.box:
             self.secrets.pop(document.name, None)
         elif isinstance(document, Secret):
             opened = trust.open_secret(document, self._seal, self.ledger)
             self.secrets[document.name] = opened
+
+    def _follow_switches(self, assignment: Assignment) -> None:
+        """Be ready for each layout switch that is announced, and finish it at once."""
+        for switch in assignment.switches:
+            name = switch.deployment
+            self._layouts[name] = LayoutStatus(name, switch.revision, number=switch.number)
+        for notice in assignment.upcoming:
+            name = notice.deployment
+            status = self._layouts.get(name) or LayoutStatus(name, notice.revision)
+            self._layouts[name] = replace(status, prepared_for=notice.revision)
 
     def _status_fields(self, place: ReplicaPlace) -> dict[str, Any]:
         """A healthy replica passes a default rollout at once; in others, `mood` must say so."""
@@ -217,6 +232,7 @@ class FakeDevice:
             ),
             schemas=self.schemas,
             failures=self.failures,
+            layouts=tuple(each for name, each in self._layouts.items() if name in known),
         )
         return documents.sign(document, self._sign)
 
