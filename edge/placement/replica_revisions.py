@@ -23,7 +23,7 @@ class FailoverSettings(Struct, frozen=True):
 
     revision: Deployment
     is_pinned: bool = False
-    """Whether its group has dropped it or ended its failover. It keeps its lease, but stays."""
+    """Whether its group has dropped it. It keeps its lease, but stays."""
 
 
 def replica_settings(
@@ -44,8 +44,7 @@ def replica_settings(
         if updated is None and is_outgoing(own[0].version, newest):
             return FailoverSettings(own[0], is_pinned=True)
         if updated and updated[1].failover != "strict":
-            is_group_fixed = updated[1].failover == "none" and is_outgoing(own[0].version, newest)
-            return FailoverSettings(own[0], is_pinned=is_group_fixed and own[0].together)
+            return FailoverSettings(own[0])
     if own and own[1].failover == "none" and not newest.fallback:
         return FailoverSettings(
             own[0]

@@ -4,13 +4,13 @@ There is no record before an owner's first announcement, or after a record has b
 devices of a site must infer the same revision, also in an upgrade, so do not extend these rules.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
-from edge.names import Slot, deployment_of, parts_of, workload_of
+from edge.names import Slot, deployment_of, parts_of
 from edge.placement import colocation, slot_kinds
 from edge.placement.replica_revisions import (
     FailoverSettings,
@@ -144,10 +144,10 @@ def _defining_revision(
 ) -> Deployment:
     """Return the revision whose failover settings apply to a replica.
 
-    That is normally the newest revision. But an update may rename, remove or regroup the replica,
-    or change its failover mode. The revision that the replica still runs (``in_use``) can then
-    apply instead. Otherwise the replica would lose its failover and its lease before the rollout
-    reaches it, and permanently after a rollback.
+    That is normally the newest revision. But an update may rename or remove the replica. At a site
+    of one device, it may also regroup it or change its failover mode. The revision that the replica
+    still runs (``in_use``) can then apply instead. Otherwise the replica would lose its failover
+    and its lease before the rollout reaches it, and permanently after a rollback.
     """
     name = deployment_of(slot)
     newest = ledger.site_revisions[name]
@@ -160,45 +160,17 @@ def _defining_revision(
     if is_kept and not is_changed:
         return newest
     running = _scheduled_revisions(ledger, name, in_use)
-    if is_regrouped and _is_group_yet_to_update(ledger, previous, running, in_use):
-        return previous
     if is_changed and {*running.values()} == {previous.version}:
-        return newest if _has_left_group(previous, newest, running) else previous
+        return previous
     if running.get(slot) != previous.version or previous.together or (is_kept and is_regrouped):
         return newest
     return previous
-
-
-def _is_group_yet_to_update(
-    ledger: Ledger, previous: Deployment, scheduled: Collection[str], in_use: Mapping[str, int]
-) -> bool:
-    """Return whether a whole group still runs ``previous``, whatever its owner was assigned.
-
-    The hub may assign an update to a device that is already dead. A takeover starts the revision
-    that last ran, and so needs that revision's members.
-    """
-    if any(each.deployment == previous.name for each in ledger.assigned_replicas):
-        return False
-    is_whole = previous.together and {*map(workload_of, scheduled)} == _group_members(previous)
-    return is_whole and all(in_use.get(slot) == previous.version for slot in scheduled)
 
 
 def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
     """Return whether a workload has different failover modes in two revisions."""
     old = previous.workloads_by_name
     return any(e.failover != old[e.name].failover for e in newest.workloads if e.name in old)
-
-
-def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
-    """Return whether an update has taken the rest of a ``together`` group away from this site.
-
-    That is so if some members of the group in ``previous`` still exist in ``newest``, and all of
-    those are missing from ``scheduled``, the site's replica IDs. They now run at another site or
-    without failover. A takeover of the old group would start them a second time.
-    """
-    started = {each.name for each in previous.workloads if each.replicas or each.every}
-    surviving = _group_members(previous) & started & newest.workloads_by_name.keys()
-    return bool(surviving) and surviving.isdisjoint(map(workload_of, scheduled))
 
 
 def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | None) -> bool:

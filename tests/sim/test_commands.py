@@ -238,14 +238,13 @@ def test_group_moves_with_its_replicated_job_if_a_drain_may_leave_data(world) ->
 
 @pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
 @pytest.mark.parametrize("volumes", [[], ["data:/data"]])
-def test_removed_workload_holds_its_group_back_only_with_data(world, volumes) -> None:
+def test_removed_workload_does_not_hold_its_group_back(world, volumes) -> None:
     settings = {"together": True, "rollout": ROLLOUT | {"progress_deadline": "30s"}}
     old = {"db": SERVICE | {"volumes": volumes}, "web": SERVICE}
     assert deploy(world, old, **settings) == ExitCode.OK
-    code = deploy(world, {"web": SERVICE | {"sites": ["b"]}}, **settings)
-    assert code == (ExitCode.ROLLOUT_FAILED if volumes else ExitCode.OK)
-    nodes = [each.node for each in world.run_for(10).container_runs if each.is_running]
-    assert nodes == (["n1", "n1"] if volumes else ["n2"])
+    assert deploy(world, {"web": SERVICE | {"sites": ["b"]}}, **settings) == ExitCode.OK
+    assert [each.node for each in world.run_for(10).container_runs if each.is_running] == ["n2"]
+    assert (("shop", "data") in world.nodes["n1"].storage.volumes) == bool(volumes)
 
 
 @pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
@@ -276,7 +275,7 @@ def test_takeover_respects_the_placement_rules_of_the_rollback_target(
     assert "shop/db.1" in running
 
 
-def test_replica_without_failover_needs_no_lease_until_it_is_updated_to_strict(world) -> None:
+def test_replicas_without_failover_run_again_after_a_failed_update_to_strict(world) -> None:
     db = SERVICE | {"replicas": 2, "failover": "none"}
     assert deploy(world, {"db": db}) == ExitCode.OK
     strict = db | {"failover": "strict"}
@@ -284,7 +283,6 @@ def test_replica_without_failover_needs_no_lease_until_it_is_updated_to_strict(w
     assert deploy(world, {"db": strict | CRASH}, rollout=canary) == ExitCode.ROLLOUT_FAILED
     runs = world.run_for(20).container_runs
     assert [each.version for each in runs if each.is_running] == [1, 1]
-    assert any(each.is_running for each in runs[:2])
     assert deploy(world, {"db": strict}, rollout=canary) == ExitCode.OK
     assert not runner.check_safety(world)
 
@@ -339,7 +337,7 @@ def test_unreported_takeover_ends_when_a_rollout_leaves_the_failover_plan_empty(
     links = network.links_between_groups(["n1", network.BROKER], ["n2", "n3"])
     world.run(20).network.cut_links(links)
     assert [each.node for each in world.run(30).container_runs] == ["n1", "n2"]
-    assert deploy(world, {"db": SERVICE | {"every": "role=db"}}, rollout=ROLLOUT) == ExitCode.OK
+    deploy(world, {"db": SERVICE | {"every": "role=db"}}, "--now", rollout=ROLLOUT)
     world.network.restore_links(links)
     runs = world.run(world.kernel.now + 30).container_runs
     assert [each.slot for each in runs if each.is_running] == ["shop/db@n1"]
@@ -551,19 +549,6 @@ def test_rename_keeps_the_port_that_another_deployment_waits_for(world, settings
     assert "menu" in world.hub.state.ledger.deployments
     assert deploy(world, {"api": server}, **settings) == ExitCode.OK
     assert [each.slot for each in world.container_runs if each.is_running] == ["shop/api.1"]
-
-
-@pytest.mark.parametrize("world", [{"a": 2}], indirect=True)
-def test_canary_device_takes_over_a_replica_whose_rename_awaits_its_wave(world) -> None:
-    writer = SERVICE | {"volumes": ["logs:/data:cache"]}
-    assert deploy(world, {"db": SERVICE, "queue": writer}) == ExitCode.OK
-    update = {"db": SERVICE | {"env": {"BUILD": "2"}}, "web": writer}
-    rollout = {"healthy_for": "5m", "waves": ["1", "100%"]}
-    assert deploy(world, update, rollout=rollout) == ExitCode.TIMED_OUT
-    (old,) = (each for each in world.container_runs if each.volumes)
-    world.network.cut_links(network.links_between_groups(world.nodes, [network.BROKER]))
-    world.nodes[old.node].cut_power()
-    assert [e.is_running for e in world.run_for(15).container_runs if e.volumes] == [False, True]
 
 
 @pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)

@@ -44,13 +44,16 @@ def starts(original, *edits):
         return [(each.node, each.started_in) for each in run.facts.runs("shop")]
 
 
-@pytest.mark.parametrize(
-    ("workload", "settings"),
-    [(REPLICATED, {}), (REPLICATED, CANARY), (PINNED, {})],
-    ids=["replicated", "canary", "pinned"],
-)
-def test_successor_waits_for_the_device(workload, settings):
-    assert starts(workload, deploy(40.0, "store", workload, **settings)) == [("n1", 1), ("n1", 2)]
+@pytest.mark.parametrize("workload", [REPLICATED, PINNED], ids=["replicated", "pinned"])
+def test_successor_waits_for_the_device(workload):
+    assert starts(workload, deploy(40.0, "store", workload)) == [("n1", 1), ("n1", 2)]
+
+
+def test_canary_on_another_device_does_not_start_empty():
+    """`edgectl` knows of no volume, and names n2 as the canary. The rollout needs a promotion."""
+    rename = deploy(40.0, "store", REPLICATED, **CANARY)
+    promote = Command(at=105.0, line="rollout promote shop --yes")
+    assert starts(REPLICATED, rename, promote) == [("n1", 1), ("n1", 2)]
 
 
 def test_second_rename_waits_too():
