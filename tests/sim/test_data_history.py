@@ -145,7 +145,7 @@ def test_printed_command_promotes_the_newest_copy_after_a_rename(name):
 @pytest.mark.long
 def test_undo_of_a_rename_keeps_the_writes_since_a_failover(name):
     rename = deploy(DB.with_renamed("db", name), 30)
-    simulation = run_site(DB, rename, fault("kill", "n1@70s"), deploy(DB, 130), until=190)
+    simulation = run_site(DB, rename, fault("kill", "n1@70s-140s"), deploy(DB, 130), until=190)
     assert_only_last_sync_is_missing(simulation, 70)
     assert [each.slot for each in simulation.container_runs if each.is_running] == ["db/db.1"]
 

@@ -129,8 +129,8 @@ def test_promoted_point_replaces_the_original_in_use_and_sets_it_aside(failover)
 
 def test_volume_of_a_removed_service_follows_a_failover_and_returns_with_the_service():
     both = replace(DB.with_service("queue", "messages"), together=True)
-    injected = (deploy(DB, 30), fault("kill", "n1@60s"), deploy(both, 100))
-    simulation = run_site(both, *injected, until=130)
+    injected = (deploy(DB, 30), fault("kill", "n1@60s-105s"), deploy(both, 100))
+    simulation = run_site(both, *injected, until=145)
     assert writer(simulation, "messages") == "n2"
     assert missing_rows(simulation, "messages") == []
 
@@ -192,7 +192,7 @@ def test_rename_reaches_a_site_whose_takeover_the_hub_has_missed(failover):
     simulation = run_site(
         manifest,
         *(faults.parse_link_cut(f"{each}-broker@29s-70s", NODES) for each in NODES),
-        fault("kill", "n1@30s"),
+        fault("kill", "n1@30s-95s"),
         deploy(manifest.with_renamed("db", "pg"), 31),
         devices=3,
         until=140,
