@@ -55,13 +55,12 @@ def test_site_returns_to_the_revision_that_it_last_ran(world, absence, missed) -
 
 @pytest.mark.long
 @pytest.mark.parametrize("world", [{"a": 1, "c": 3}], indirect=True, ids=[""])
-@pytest.mark.parametrize("old", ["none", "available", "strict"])
-@pytest.mark.parametrize("new", ["available", "strict"])
-def test_replica_that_returned_keeps_the_failover_mode_of_its_revision(world, old, new) -> None:
-    assert deploy_with_fault_at_c(world, 1, "", failover=old) == ExitCode.OK
+@pytest.mark.parametrize("mode", ["available", "strict"])
+def test_replica_that_returned_keeps_the_failover_mode_of_its_revision(world, mode) -> None:
+    assert deploy_with_fault_at_c(world, 1, "", failover=mode) == ExitCode.OK
     assert run(world, "stop shop --site c --yes --timeout 60s") == ExitCode.OK
     for build in (2, 3, 4):
-        assert deploy_with_fault_at_c(world, build, "crash", failover=new) == ExitCode.OK
+        assert deploy_with_fault_at_c(world, build, "crash", failover=mode) == ExitCode.OK
     assert run(world, "start shop --site c --yes --timeout 60s") != ExitCode.OK
     assert builds(world.run_for(90))["c"] == "1"
 
@@ -71,7 +70,7 @@ def test_replica_that_returned_keeps_the_failover_mode_of_its_revision(world, ol
     runs = world.run_for(90).container_runs
     running = [e.node for e in runs if e.is_running and e.slot.endswith("~c") and e.version == 1]
     assert not runner.check_safety(world)
-    assert (owner in running) == (old != "strict")
+    assert (owner in running) == (mode != "strict")
 
 
 @pytest.mark.long

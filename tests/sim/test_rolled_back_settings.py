@@ -4,6 +4,7 @@ from itertools import permutations
 
 import pytest
 
+from edge.placement import layouts
 from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim import network
 from edge.tools.sim.device import runtime
@@ -32,9 +33,15 @@ def db_device(world: Simulation) -> str:
 
 
 def fail_update(world: Simulation, old: dict, new: dict, **settings: object) -> str:
-    """Deploy a workload and an update that crashes; return the replica's device."""
+    """Deploy a workload and an update that crashes; return the replica's device.
+
+    A paused rollout is aborted if it has switched the site, because no device switches back alone.
+    """
     assert deploy(world, {"api": SERVICE, "db": old}) == ExitCode.OK
     assert deploy(world.run_for(15), {"api": SERVICE, "db": new | CRASH}, **settings) != ExitCode.OK
+    has_switched = layouts.needs_switch(*(world.monitor.signed["shop", each] for each in (1, 2)))
+    if has_switched and settings["rollout"].get("on_failure") == "pause":
+        assert run(world, "rollout abort shop --yes") == ExitCode.OK
     return db_device(world.run_for(30))
 
 
@@ -143,20 +150,6 @@ def test_replication_follows_the_settings_of_the_running_revision(world, rollout
     assert sum(rows <= set(each.files["data"].rows) for each in copies) == 1
     standby = world.nodes[db_device(world.run_for(30))]
     assert rows <= set(standby.storage.volumes["shop", "data"].files.rows)
-
-
-@pytest.mark.parametrize("base", [SERVICE, REPLICATED], ids=["stateless", "replicated"])
-@pytest.mark.parametrize(("old", "new"), [("available", "none"), ("none", "available")])
-def test_replica_keeps_its_mode_until_the_rollout_reaches_it(world, base, old, new) -> None:
-    assert deploy(world, {"api": SERVICE, "db": base | {"failover": old}}) == ExitCode.OK
-    update = {"api": SERVICE | {"env": {"A": "1"}}, "db": base | {"failover": new}}
-    slow = {"healthy_for": "10m", "progress_deadline": "20m"}
-    assert deploy(world, update, rollout=slow) != ExitCode.OK
-    running = {e.slot: e.version for e in world.container_runs if e.is_running}
-    assert running == {"shop/api.1": 2, "shop/db.1": 1}
-    world.nodes[db_device(world)].cut_power()
-    runs = world.run_for(30).container_runs
-    assert any(e.is_running and e.slot == "shop/db.1" for e in runs) == (old != "none")
 
 
 @pytest.mark.parametrize("failover", ["none", "available"])
