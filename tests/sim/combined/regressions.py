@@ -21,6 +21,8 @@ class _Outcome:
     """The devices that were in contact with the hub while the deployment settled."""
     slots: frozenset[str]
     """The replicas that have settled. A stopped one has yet to be updated, or to fail."""
+    holds: dict[str, int]
+    """The held sites at the time. A site must settle again when its hold changes."""
 
 
 class RegressionMonitor:
@@ -43,7 +45,8 @@ class RegressionMonitor:
         for name, newest in facts.newest.items():
             if in_force := self._settled_revision(newest, informed):
                 slots = frozenset(slot for slot, _ in facts.slots(in_force))
-                self._outcomes[name] = _Outcome(newest, in_force, informed, slots)
+                holds = facts.holds.current(name)
+                self._outcomes[name] = _Outcome(newest, in_force, informed, slots, holds)
         facts.simulation.kernel.after(1.0, self._poll)
 
     def _settled_revision(self, newest: Deployment, informed: frozenset[str]) -> Deployment | None:
@@ -95,7 +98,7 @@ class RegressionMonitor:
         outcome = self._outcomes.get(name)
         if outcome is None or outcome.newest is not facts.newest.get(name):
             return
-        if run.slot not in outcome.slots:
+        if run.slot not in outcome.slots or outcome.holds != facts.holds.current(name):
             return
         workload = dict(facts.slots(outcome.in_force)).get(run.slot)
         if not workload or run.attempt is not None or facts.has_content(run, workload):
