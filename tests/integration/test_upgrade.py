@@ -30,6 +30,7 @@ HUB_FIRST, DEVICES_FIRST = (
     (HUB_MACHINE_NAME, "n1", "n2", "n3"),
     ("n1", "n2", "n3", HUB_MACHINE_NAME),
 )
+TIMED_OUT = 7
 TAKEN_WITHIN = UNCLAIMED_REPLICA_TIMEOUT + EVEN_PARTITION_TAKEOVER_DELAY + 5.0
 """Seconds until a device takes the work of a neighbour whose claims it cannot read."""
 WEB = """
@@ -109,6 +110,38 @@ def test_a_fleet_goes_over_machine_by_machine(mixed: Mixed, order: tuple[str, ..
     enrol(newcomer, join, "n4", iter(join.hubs))
     assert (folder / CERTIFICATE_FILE).exists()
     assert ("n4", "annex") in {(e["name"], e["site"]) for e in lab.rows("get", "nodes")}
+
+
+def test_a_rename_waits_for_the_last_upgrade_and_survives_a_downgrade(mixed: Mixed):
+    """UNTIL 0.8.0: release 0.6.0 takes no part in a layout switch."""
+    lab = mixed.lab
+    before = mixed.healthy()
+    running = mixed.containers()
+    *first, last = HUB_FIRST
+    for machine in first:
+        mixed.upgrade(machine)
+    assert mixed.healthy() == before
+
+    renamed = lab.manifest("till", TILL.replace("workload.till", "workload.checkout"))
+    waiting = lab.edgectl("deploy", renamed, "--yes", "--now", "--timeout=30s", code=TIMED_OUT)
+    assert last in waiting.stdout + waiting.stderr
+    assert mixed.healthy() == before
+    assert mixed.containers() == running
+
+    mixed.upgrade(last)
+    lab.edgectl("rollout", "watch", "till", "--timeout=3m")
+    (replica,) = lab.rows("ps", "till")
+    owner = replica["node"]
+    assert (replica["workload"], replica["healthy"]) == ("checkout", True)
+    assert len(running - mixed.containers()) == 1
+    assert mixed.containers() - running == set(lab.containers(owner, "till"))
+
+    # After a power cut, the replica starts only with a new lease from the upgraded voters.
+    lab.edgectl("node", "cordon", *({"n1", "n2", "n3"} - {owner}))
+    lab.lab("kill", owner)
+    mixed.before("lab", "boot", owner, "--name", lab.name)
+    names = "podman ps --filter label=tutti.deployment=till --format '{{.Names}}'"
+    assert "checkout" in wait(lambda: lab.run(owner, names), "the lease", within=180)
 
 
 def test_a_mixed_site_takes_over_from_the_lost_and_from_nobody_else(mixed: Mixed):

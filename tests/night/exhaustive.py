@@ -166,6 +166,12 @@ DEPLOYMENT_PARTS = {
         integration("transitions"),
         (*ROLLOUTS, "node/failover", "node/lease", "hub/placement"),
     ),
+    "layout-lab": Part(
+        15,
+        "ten layout edits of one PostgreSQL, half of them with a power cut or a split",
+        integration("layout_edits"),
+        (*ROLLOUTS, *REPLICATION, "node/desired", "node/failover", "node/lease", "hub/placement"),
+    ),
     "placement": Part(
         4,
         "missing labels, refused drains and piled replicas",
