@@ -61,6 +61,8 @@ class LayoutStatus(Value, frozen=True):
     """Whether containers from before that switch may still run on the device."""
     is_waiting: bool = False
     """Whether a new replica must still wait for any device of the site."""
+    is_awaiting_leases: bool = False
+    """Whether that wait ends by itself, when the leases of a silent device have expired."""
     prepared_for: Counter = 0
     """The revision of the next switch, once the hub has announced it (`Assignment.upcoming`)."""
     hold: Short = ""

@@ -14,7 +14,7 @@ failover. The new replicas then start at a time that depends on the old ones' ``
 from collections.abc import Container, Mapping
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.model.switches import LayoutStatus
@@ -85,6 +85,8 @@ class SwitchBarrier(Struct):
     leasing: LeaseManager
     gossip: GossipPublisher
     wake_at: float | None = None
+    _awaiting_leases: set[str] = field(default_factory=set)
+    """The deployments whose switch waits only for the voters that this device can reach."""
 
     def __post_init__(self) -> None:
         self.leasing.voter.is_outdated = self._is_outdated
@@ -105,6 +107,7 @@ class SwitchBarrier(Struct):
         if any(layouts.is_unaccepted(each) for each in listed.values()):
             agent.follow_site_layouts()
         agent.switch_waits = {}
+        self._awaiting_leases.clear()
         for name, record in layouts.records.items():
             if barrier := record.barrier:
                 if name in listed and listed[name].number == record.number:
@@ -146,6 +149,10 @@ class SwitchBarrier(Struct):
         )
         for workload, devices in awaited.items():
             agent.switch_waits[f"{name}/{workload}"] = join_truncated(devices)
+        reachable = {device for device, peer in site.view.peers.items() if peer.is_reachable}
+        once_fenced = replace(site, fenced_voters=len({voter.me, *reachable} & {*voter.voters}))
+        if awaited and not awaited_devices(barrier, once_fenced):
+            self._awaiting_leases.add(name)
 
     def _may_fence(self, name: str, record: SiteLayout, now: float) -> bool:
         """Return whether this voter knows that none of its promises to an old replica is left."""
@@ -204,6 +211,7 @@ class SwitchBarrier(Struct):
                 number=record.number,
                 is_stopping=not progress.is_stopped,
                 is_waiting=not progress.is_finished,
+                is_awaiting_leases=name in self._awaiting_leases,
             )
             if preparation := preparations.get(name):
                 status = replace(status, prepared_for=preparation.target.version)

@@ -209,6 +209,20 @@ def test_barrier_that_waits_for_a_device_is_an_outage(world, settings) -> None:
     assert running(world)
 
 
+@pytest.mark.parametrize("lost", [1, 2], ids=["with_quorum", "without_quorum"])
+def test_barrier_is_not_blocked_if_it_waits_only_for_a_lease(world, lost) -> None:
+    web = WEB | {"failover": "strict", "lease": "2m"}
+    assert deploy(world, {"web": web}, "--timeout 5m") == ExitCode.OK
+    (owner,) = running(world.run_for(20)).values()
+    for name in [owner, *sorted(SITE_A - {owner})][:lost]:
+        world.nodes[name].cut_power()
+    assert deploy(world, {"till": web}, "--now --timeout 40s") == ExitCode.TIMED_OUT
+    assert not running(world)
+    has_quorum = lost == 1
+    assert (Kind.SWITCH_BLOCKED in errors()) != has_quorum
+    assert bool(running(world.run_for(180))) == has_quorum
+
+
 @with_and_without_rollout
 def test_rename_waits_for_a_busy_replica(world, settings) -> None:
     db = DB | {"busy": {"tcp": ":81", "at_most": "5m", "updates": True}}
