@@ -43,6 +43,7 @@ RELEASE_PARTS = {
         on_labs(
             "offline_bundles",
             "default_rollout::revision_that_cannot_have_changed_data_rolls_back",
+            "layout_edits::edit_runs_one_copy_and_loses_no_write_silently[rename]",
             "secret_rotation",
             "rollouts",
             "rollout_failover::a_restarted_standby_takes_over_the_new_revision_without_the_hub",
