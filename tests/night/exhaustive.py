@@ -726,7 +726,7 @@ MANAGEMENT_PARTS = {
 
 VERSIONS_PARTS = {
     "upgrade-last": Part(
-        14,
+        16,
         "upgrades from the last release, also while `apply` runs on a timer",
         integration("upgrade upgrade_defaults"),
         FORMATS,
