@@ -35,6 +35,7 @@ Its 43 characters hold two spare bits, which must be zero.
 """
 KeyText = Annotated[str, Meta(pattern=rf"\A{KEY_SPELLING}\Z")]
 Digest = Annotated[str, Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
+REPLICAS_MAX = 10_000
 REPLICAS_PER_SITE_MAX = 64
 _NUMBER_AT_SITE = r"(?:\.(?:[2-9]|[1-5][0-9]|6[0-4]))?"
 # ``.`` precedes a replica number, ``@`` a device name and ``~`` a site name.

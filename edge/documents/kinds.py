@@ -154,14 +154,15 @@ def streams_for(recipients: Recipients, subject: str = "") -> list[str]:
 
 
 def with_site_stops(streams: Iterable[str], site: str) -> Iterator[str]:
-    """Yield the document names in ``streams``, adding a site's stop order before each deployment.
+    """Yield the document names in ``streams``, adding the stop orders before each deployment.
 
-    A stop order is the document that `edgectl stop --site` signs. A device that gets it first
-    cannot start a revision's workloads before it learns that they are stopped.
+    `edgectl stop` signs them, for one site or for all. A device that gets them first cannot start
+    a revision's workloads before it learns that they are stopped.
     """
     for stream in streams:
         kind, _, name = stream.partition("/")
         if kind == "deployment":
+            yield operator_signed.stop_stream(name, operator_signed.ALL_SITES)
             yield operator_signed.stop_stream(name, site)
         yield stream
 

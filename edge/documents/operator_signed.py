@@ -1,5 +1,6 @@
 """Documents that operators sign: deployments, enrolment, secrets and revocations."""
 
+from collections.abc import Mapping
 from typing import Annotated, Literal
 
 from msgspec import Meta, structs
@@ -19,6 +20,8 @@ from edge.documents.base import (
 from edge.model import Since
 from edge.names import (
     APPROVAL_LABEL,
+    NAME,
+    REPLICAS_MAX,
     Counter,
     Digest,
     KeyText,
@@ -43,6 +46,8 @@ EMERGENCY_SECRETS_MAX = 1024
 """Maximum secret values in an `Emergency`; a secret may have one for each site or device."""
 ALL_WORKLOADS = "*"
 """In `SiteStop.workloads`, it also covers the workloads that later revisions add."""
+ALL_SITES = ""
+"""The `SiteStop.site` of the order for the whole fleet."""
 
 
 class ImageOrigin(model.Value, frozen=True):
@@ -353,41 +358,103 @@ class SiteNetwork(SettingsDocument, frozen=True, tag="network"):
         return f"network/{self.site}"
 
 
-class SiteStop(SettingsDocument, frozen=True, tag="stop"):
-    """An operator's order that stops workloads of one deployment at one site.
+CountsByWorkload = Annotated[
+    dict[Name, Annotated[int, Meta(ge=1, le=REPLICAS_MAX)]], Meta(max_length=256)
+]
 
-    It is a separate document, because a new revision would go to every site and repeat run-once
-    jobs.
+
+class SiteStop(SettingsDocument, frozen=True, tag="stop"):
+    """An operator's order that stops workloads of one deployment, at one site or at all.
+
+    The order for `ALL_SITES` also has the replica counts of `edgectl scale`
+    (`edge.placement.replica_counts.with_ordered_counts`).
+
+    It is a separate document, because a revision would repeat run-once jobs, would have to wait
+    for an unfinished rollout, and would be undone by a rollback.
     """
 
     name: Name
-    site: Annotated[Name, Since(13, called="stop --site")]
+    site: Annotated[
+        str,
+        Meta(pattern=rf"\A({NAME.pattern})?\Z"),
+        Since(13, called="stop --site"),
+        Since(15, values=(ALL_SITES,), called="stop and scale"),
+    ]
     version: Counter
     issued_at: Seconds
     workloads: Annotated[tuple[Short, ...], Meta(max_length=256)] = ()
-    """Names, or `ALL_WORKLOADS`; empty after a start."""
+    """The stopped workloads: names, or `ALL_WORKLOADS`; empty after a start."""
     scope: Short = ""
     held_at: Annotated[Counter, Since(15, called="rollout hold")] = 0
     """The revision on which `edgectl rollout hold` keeps the site, or 0."""
+    replicas: Annotated[CountsByWorkload, Since(15, called="scale")] = {}
+    """The counts of the scaled workloads with numbered replicas."""
+    replicas_per_site: Annotated[CountsByWorkload, Since(15, called="scale")] = {}
+    """The counts of the scaled workloads with ``every = "site"``."""
+    leave_data: Annotated[dict[Name, tuple[Name, ...]], Since(15, called="scale")] = {}
+    """Scaled workload → the devices on which ``--leave-data`` lets its replicas leave data."""
+    until: Annotated[Counter, Since(15, called="stop and scale")] = 0
+    """The revision whose deploy has ended the order, or 0.
+
+    The order still applies to earlier revisions, so that they do not start during that rollout.
+    """
 
     @property
     def stream(self) -> str:
         """Return the document name under which the versions of this stop order are stored."""
         return stop_stream(self.name, self.site)
 
+    @property
+    def counts(self) -> dict[str, int]:
+        """Return the count of each scaled workload, in all or per site."""
+        return self.replicas | self.replicas_per_site
+
+    @property
+    def is_empty(self) -> bool:
+        """Return whether the order stops, scales and holds nothing."""
+        return not (self.workloads or self.counts or self.held_at)
+
+    @property
+    def summary(self) -> str:
+        """Return everything that the order says, in one line."""
+        parts = [f"stopped: {', '.join(self.workloads) or 'nothing'}"]
+        parts += (f"{name} scaled to {count}" for name, count in self.replicas.items())
+        parts += (f"{name} scaled to {n} per site" for name, n in self.replicas_per_site.items())
+        parts += (f"{name} may leave data on {', '.join(e)}" for name, e in self.leave_data.items())
+        if self.held_at:
+            parts.append(f"held on revision {self.held_at}")
+        if self.until:
+            parts.append(f"ended by revision {self.until}")
+        return "; ".join(parts)
+
+    def applies_to(self, revision: int) -> bool:
+        """Return whether the order applies to a revision, as no deploy up to it has ended it."""
+        return not 0 < self.until <= revision
+
     def includes(self, workload: str) -> bool:
         """Return whether this stop order covers a workload."""
         return ALL_WORKLOADS in self.workloads or workload in self.workloads
 
-    def stops(self, slot: str) -> bool:
-        """Return whether this order stops a replica. Numbered replicas belong to no site."""
+    def stops(self, slot: str, revision: int = 0) -> bool:
+        """Return whether this order stops a replica at ``revision``, or at any for 0.
+
+        Numbered replicas belong to no site, so only the order for all sites stops them.
+        """
         workload, separator, _ = parts_of(slot)
-        return deployment_of(slot) == self.name and separator != "." and self.includes(workload)
+        if separator == "." and self.site != ALL_SITES:
+            return False
+        is_named = deployment_of(slot) == self.name and self.includes(workload)
+        return is_named and self.applies_to(revision)
 
 
 def stop_stream(deployment: str, site: str) -> str:
     """Return the document name of a `SiteStop`."""
     return f"stop/{deployment}/{site}"
+
+
+def is_stopped_at(stops: Mapping[str, SiteStop], site: str, slot: str, revision: int) -> bool:
+    """Return whether a replica at a site is stopped; ``stops`` has its deployment's, by site."""
+    return any(stops[each].stops(slot, revision) for each in (site, ALL_SITES) if each in stops)
 
 
 class Secret(Document, frozen=True, tag="secret"):

@@ -51,14 +51,14 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
 
 
 def check_site_stops(rows: FleetRows) -> Iterator[Problem]:
-    """Yield a problem for each site stop order that an online device has not applied."""
+    """Yield a problem for each stop order that an online device has not applied."""
     for name in rows.ledger.stops:
         online = (e for e in rows.replicas if e.deployment == name and e.state != "unknown")
         covered = (each for each in online if each.node and rows.has_site_stop(each))
         if unaware := [each for each in covered if not conditions.is_stopped(each)]:
             replicas = join_truncated(f"{each.replica} on {each.node}" for each in unaware)
-            summary = f"{name} is stopped at some sites, but the stop has not reached {replicas}"
-            advice = f"edgectl ps {name}; upgrade a device that is too old for `stop --site`"
+            summary = f"{name} is stopped, but the stop has not reached {replicas}"
+            advice = f"edgectl ps {name}; upgrade a device that is too old for the stop"
             subject = deployment_subject(name)
             yield Problem(Kind.DEPLOYMENT_STOPPING, subject, "warning", summary, advice)
 

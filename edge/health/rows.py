@@ -13,6 +13,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import Deployment, SiteStop
+from edge.documents.operator_signed import is_stopped_at
 from edge.health.problems import Problem
 from edge.model import Run, Workload
 from edge.placement.left_behind import LeftBehindVolume
@@ -238,16 +239,19 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def _stops(self) -> Mapping[str, Mapping[str, SiteStop]]:
-        """Return the site stop orders, cached because the ledger sorts them on each access."""
+        """Return the stop orders, cached because the ledger sorts them on each access."""
         return self.ledger.stops
 
     def has_site_stop(self, row: ReplicaRow) -> bool:
-        """Return whether an operator has stopped a replica with `stop --site`.
+        """Return whether an operator has stopped a replica with `edgectl stop`.
 
         Its device may not have received that stop yet.
         """
-        stop = self._stops.get(row.deployment, {}).get(row.site)
-        return stop is not None and stop.stops(row.slot)
+        stops = self._stops.get(row.deployment)
+        if not stops:
+            return False
+        revision = row.revision or row.wanted or self.ledger.deployments[row.deployment].version
+        return is_stopped_at(stops, row.site, row.slot, revision)
 
     def may_be_running(self, row: ReplicaRow) -> bool:
         """Return whether a replica's device is unreachable, but not known to be down."""

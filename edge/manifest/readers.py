@@ -7,11 +7,10 @@ from edge.manifest.drafts import UNRESOLVED_IMAGE
 from edge.manifest.fields import Place, TomlTable, as_written, checked_table, convert_or_raise_at
 from edge.manifest.scalars import quote_value
 from edge.model import Failover, Port, Rejoin, Scale, Ulimit, Workload, virtual_machines
-from edge.names import REPLICAS_PER_SITE_MAX
+from edge.names import REPLICAS_MAX, REPLICAS_PER_SITE_MAX
 from edge.placement import ports, slot_kinds
 from edge.util.units import HOUR
 
-REPLICAS_MAX = 10_000
 AUTOSCALE_KEYS = {"min": "", "max": "", "cpu": "", "memory": "autoscaling uses only `cpu`"}
 DEFAULT_CPU_TARGET = 70  # percent; leaves headroom while a new replica starts
 STOP_TIMEOUT_RANGE = (0.0, HOUR)

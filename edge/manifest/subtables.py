@@ -1,6 +1,6 @@
 """The keys of the tables within a workload. `edge.manifest.sections` and others read them."""
 
-from edge.manifest import converters, readers, sections
+from edge.manifest import converters, sections
 from edge.manifest.declarations import (
     BOOLEAN,
     DURATION,
@@ -22,6 +22,7 @@ from edge.manifest.declarations import (
 from edge.model.folders import MAX_USER_ID
 from edge.model.replication import MAX_COPIES
 from edge.model.workloads import MIN_COPIES_MAX
+from edge.names import REPLICAS_MAX
 
 LIMIT: Schema = {"type": "integer", "minimum": -1}
 CPUS: Schema = {"type": "number", "minimum": sections.CPUS_MIN, "maximum": sections.CPUS_MAX}
@@ -61,8 +62,8 @@ IMAGE_MOUNT_TABLE = {
     "oneOf": [{"required": [key]} for key in ("image", "build")],
 }
 AUTOSCALING = {
-    "min": Field(integer(1, readers.REPLICAS_MAX), "The fewest replicas. Default: 1."),
-    "max": Field(integer(1, readers.REPLICAS_MAX), "The most replicas."),
+    "min": Field(integer(1, REPLICAS_MAX), "The fewest replicas. Default: 1."),
+    "max": Field(integer(1, REPLICAS_MAX), "The most replicas."),
     "cpu": Field(TEXT, 'The target CPU use, as a share of `resources.cpus`. Default: "70%".'),
 }
 ULIMIT = {

@@ -41,7 +41,7 @@ from edge.manifest.declarations import (
     shown,
     table_of,
 )
-from edge.names import SITE_PATTERN_SPELLING
+from edge.names import REPLICAS_MAX, SITE_PATTERN_SPELLING
 from edge.util.units import MIB
 
 MAX_STANDBY_DEVICES = 100
@@ -54,7 +54,7 @@ LABELS: Schema = {"anyOf": [map_of(TEXT), list_of(TEXT)]}
 WORKLOAD_FIELDS = {
     "name": Field(read=lambda table: table.name, bundle="value"),
     "replicas": Field(
-        {"anyOf": [integer(0, readers.REPLICAS_MAX), table_of(subtables.AUTOSCALING, ["max"])]},
+        {"anyOf": [integer(0, REPLICAS_MAX), table_of(subtables.AUTOSCALING, ["max"])]},
         "The number of replicas in the fleet or at each site, or an autoscaling range. Default: 1.",
         read=readers.read_replicas,
         bundle="value",

@@ -15,7 +15,7 @@ really moves. Start reading at `assignment.assign`; `views` has its view of a de
   finds the original and its copies, and `left_behind` finds volumes that a move left behind.
 - `data_moves`: whether a replica moves with its data, and to which device.
 - `colocation`: which replicas form a ``together`` group.
-- `slot_kinds`, `replica_counts`: the IDs of a workload's replicas, and their autoscaled number.
+- `slot_kinds`, `replica_counts`: the IDs of a workload's replicas, and their scaled number.
 - `replica_revisions`: which revision's settings apply to a replica during a rollout.
 - `revision_changes`: whether an update changes a replica, as one device runs it.
 - `takeover_order`: which device takes a replica over first.

@@ -144,7 +144,7 @@ def verify_deployment_deletion(context: VerificationInput) -> Refused | None:
 
 
 def verify_rollout_command(context: VerificationInput) -> Refused | None:
-    """Verify a rollout command or a site's stop order; the signer must own the deployment."""
+    """Verify a rollout command or a stop order; the signer must own the deployment."""
     document = cast("Control | SiteStop", context.document)
     owns = _owns(context, f"deployment/{document.name}", document.scope)
     return authority.authorise_document(context, owns, _ownership_problem(document.stream))

@@ -3,6 +3,7 @@
 from enum import Enum, auto
 
 from edge.documents import RestrictedKey
+from edge.documents.operator_signed import ALL_SITES
 from edge.names import deployment_of
 from edge.trust import Ledger, authority, grants
 
@@ -57,6 +58,9 @@ def may_read_document(key: RestrictedKey | None, ledger: Ledger, stream: str) ->
     if key is None or key.role == "read-only":
         return True
     kind, _, name = stream.partition("/")
+    if kind == "stop":  # a release waits for as many replicas as `edgectl scale` has set
+        name, _, site = name.partition("/")
+        return site == ALL_SITES and _is_named_by(key, name, ledger)
     return kind in {"deployment", "control"} and _is_named_by(key, name, ledger)
 
 

@@ -25,6 +25,7 @@ from edge.documents import (
     schemas,
     stored_copies,
 )
+from edge.documents.operator_signed import ALL_SITES
 from edge.errors import WireError
 from edge.model import Held
 from edge.trust import Ledger
@@ -97,6 +98,8 @@ class DocumentCache(Struct):
             self.trust.append(cached)
         if isinstance(document, Deployment | Tombstone):
             self.history.put(document, digest, data)
+        if isinstance(document, SiteStop) and document.site == ALL_SITES:
+            self.history.fleet_orders[document.name] = document
         if isinstance(document, Secret):
             self.sealed.setdefault(document.recipient, set()).add(document.stream)
         return cached
@@ -237,5 +240,5 @@ def identity_document_names(ledger: Ledger, plan: Plan) -> Iterable[str]:
 
 def _is_end(document: Document) -> bool:
     if isinstance(document, SiteStop):
-        return not (document.workloads or document.held_at)
+        return not (document.workloads or document.held_at) or document.until > 0
     return isinstance(document, Tombstone)

@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import pairwise
 
-from edge.documents import Deployment, Tombstone, kinds, schemas
+from edge.documents import Deployment, SiteStop, Tombstone, kinds, schemas
 from edge.model import Workload
+from edge.placement.replica_counts import with_ordered_counts
 from edge.placement.replica_revisions import replica_spec
 from edge.status.running_revisions import find_noted_revision
 
@@ -53,6 +54,8 @@ class RevisionHistory:
     """
     rolled_back: RevisionSet = frozenset()
     """The revisions whose rollout failed or was aborted (`hub.rollouts.outcomes`)."""
+    fleet_orders: dict[str, SiteStop] = field(default_factory=dict)
+    """Deployment name → its order for all sites, whose replica counts `deployment` applies."""
 
     def put(self, document: Deployment | Tombstone, digest: str, data: bytes) -> None:
         """Add an accepted revision and drop the oldest ones."""
@@ -83,10 +86,12 @@ class RevisionHistory:
         return {each.version: each for each in documents if isinstance(each, Deployment)}
 
     def deployment(self, name: str, version: int) -> Deployment | None:
-        """Return a deployment at a revision; None if that was pruned or is a deletion."""
+        """Return a revision with the counts of `edgectl scale`; None if pruned or a deletion."""
         revision = self.revision(name, version)
         document = revision.document if revision else None
-        return document if isinstance(document, Deployment) else None
+        if not isinstance(document, Deployment):
+            return None
+        return with_ordered_counts(document, self.fleet_orders.get(name))
 
     def newest(self, name: str) -> Deployment | None:
         """Return a deployment's newest revision; None if that is a deletion."""

@@ -34,6 +34,7 @@ from edge.documents import (
     codec,
     kinds,
 )
+from edge.documents.operator_signed import ALL_SITES
 from edge.errors import WireError
 from edge.trust import Accepted, Known, Refused, Verdict, grants, judge
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
@@ -277,7 +278,9 @@ def _recipients(state: HubState, stream: str) -> Iterable[str]:
     kind = kinds.find_kind(stream)
     subject = stream.partition("/")[2]
     if kind and SiteStop in kind.types:
-        site = subject.partition("/")[2]
+        deployment, _, site = subject.partition("/")
+        if site == ALL_SITES:
+            return _holders(state, f"deployment/{deployment}")
         return (name for name, device in ledger.names.items() if ledger.site_of(device) == site)
     match kind.recipients if kind else None:
         case "fleet":

@@ -52,7 +52,11 @@ class RuleLookup:
         return workload and workload_at_site(workload, site)
 
     def is_stopped(self, deployment: str, name: str) -> bool:
-        wanted = self._targets[deployment].workloads_by_name.get(name)
+        target = self._targets[deployment]
+        order = self._state.ledger.fleet_order(deployment)
+        if order and order.includes(name) and order.applies_to(target.version):
+            return True
+        wanted = target.workloads_by_name.get(name)
         return wanted is not None and not (wanted.replicas or wanted.every or wanted.scale)
 
     def observe(self, nodes: Mapping[str, str], now: float) -> dict[str, RulePeriods]:

@@ -74,6 +74,8 @@ class Blocker(Struct, frozen=True):
     effect: HoldEffect
     reason: str
     """The message for users."""
+    removes_containers: bool = False
+    """Whether a running job is interrupted, and a service's containers are removed."""
 
 
 class Replica(Struct, frozen=True, kw_only=True):
@@ -135,7 +137,7 @@ class Replica(Struct, frozen=True, kw_only=True):
 
     @property
     def is_stopped(self) -> bool:
-        """Return whether an operator has stopped the replica at this site."""
+        """Return whether an operator has stopped the replica, at this site or at all."""
         return any(each.code == STOP_HOLD for each in self.holds)
 
     @property

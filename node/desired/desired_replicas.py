@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from edge.documents import Deployment, SiteStop
+from edge.documents.operator_signed import ALL_SITES
 from edge.model import ReplicaPlace, Workload, conditions, control_labels, substitution
 from edge.names import DeploymentName, Slot, deployment_of, workload_of
 from edge.placement import volumes
@@ -137,14 +138,19 @@ def _with_values(replica: Replica, status: LocalDevice) -> Replica:
 
 
 def with_site_stops(replicas: Iterable[Replica], stops: Collection[SiteStop]) -> Iterator[Replica]:
-    """Yield the replicas, with a hold on each one that an operator has stopped at this site."""
+    """Yield the replicas, with a hold for each order by which an operator has stopped them."""
     for replica in replicas:
-        if stop := next((each for each in stops if each.stops(replica.slot)), None):
-            reason = f"stopped until `edgectl start {stop.name} --site {stop.site}`"
-            hold = Blocker(conditions.STOP_HOLD, "stops", reason)
-            yield replace(replica, holds=(hold, *replica.holds))
-        else:
-            yield replica
+        holds = [_stop_hold(each) for each in stops if each.stops(replica.slot, replica.version)]
+        yield replace(replica, holds=(*holds, *replica.holds)) if holds else replica
+
+
+def _stop_hold(stop: SiteStop) -> Blocker:
+    is_everywhere = stop.site == ALL_SITES
+    option = "" if is_everywhere else f" --site {stop.site}"
+    reason = f"stopped until `edgectl start {stop.name}{option}`"
+    if stop.until:
+        reason = f"stopped until it gets revision {stop.until}, or `edgectl start {stop.name}`"
+    return Blocker(conditions.STOP_HOLD, "stops", reason, removes_containers=is_everywhere)
 
 
 def mark_as_old_in_blue_green(replicas: Iterable[Replica]) -> tuple[Replica, ...]:

@@ -43,7 +43,7 @@ class PendingStops:
 
     @property
     def site_stops(self) -> list[SiteStop]:
-        """Return the orders to stop a deployment at one site that could not be saved."""
+        """Return the stop orders that could not be saved."""
         unsaved = self._received.values() if self._has_failed else ()
         return [each for each in unsaved if isinstance(each, SiteStop)]
 

@@ -82,6 +82,10 @@ class SiteLayouts(Struct, kw_only=True):
         kept = self.stored_revisions()
         self._revisions = {key: each for key, each in self._revisions.items() if key in kept}
 
+    def forget_revisions(self) -> None:
+        """Drop the cached revisions, so that they are read again with the current counts."""
+        self._revisions.clear()
+
     def listed_switches(self) -> dict[str, Switch]:
         """Return the switches in the site's failover plan, by deployment."""
         plan = self.ledger.plan

@@ -30,6 +30,7 @@ from edge.documents import (
     kinds,
     schemas,
 )
+from edge.documents.operator_signed import ALL_SITES
 from edge.errors import WireError
 from edge.model import ReplicaStatus
 from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, authority, judge
@@ -68,7 +69,7 @@ class DocumentVerifier(Struct, kw_only=True):
     schema_limit: int = 0
     """On trial, the newest schema that the rollback target can read; 0 for no limit."""
     _unverified_stops: set[str] = field(default_factory=set)
-    """The deployments whose stop at this site was rejected, because its signer's key has lapsed."""
+    """The names of the stop orders that were rejected, because their signer's key has lapsed."""
 
     def receive(self, payload: bytes, now: float) -> VerifiedDocuments:
         """Verify every signed document in a message; ``now`` is seconds since the epoch."""
@@ -176,7 +177,7 @@ class DocumentVerifier(Struct, kw_only=True):
         self._record_stop(document, is_verified=True)
         if not isinstance(document, Deployment) or document.name in self.ledger.deployments:
             return verdict
-        if document.name not in self._unverified_stops:
+        if document.name not in map(kinds.stream_deployment, self._unverified_stops):
             return verdict
         cause = f"{document.name} is stopped or held by a key that was removed or has expired"
         problem = f"{cause}; run `edgectl operator countersign`"
@@ -184,12 +185,13 @@ class DocumentVerifier(Struct, kw_only=True):
         return Refused(reason="not-authorised", problem=problem, kind="deployment")
 
     def _record_stop(self, stop: Document, *, is_verified: bool) -> None:
-        if not isinstance(stop, SiteStop) or stop.site != self.ledger.site_of(self.ledger.me):
+        own_site = self.ledger.site_of(self.ledger.me)
+        if not isinstance(stop, SiteStop) or stop.site not in {own_site, ALL_SITES}:
             return
         if is_verified:
-            self._unverified_stops.discard(stop.name)
-        elif stop.workloads or stop.held_at:
-            self._unverified_stops.add(stop.name)
+            self._unverified_stops.discard(stop.stream)
+        elif stop.held_at or (stop.workloads and not stop.until):
+            self._unverified_stops.add(stop.stream)
 
     def _check_locally(self, verdict: Verdict) -> Verdict:
         """Run this device's own checks on a new document; known ones are not checked again."""

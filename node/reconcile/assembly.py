@@ -6,6 +6,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from edge.documents.operator_signed import ALL_SITES
 from edge.names import Slot, deployment_of, workload_of
 from edge.placement import slot_kinds
 from edge.placement.disk_space import FreeSpace
@@ -188,6 +189,8 @@ def _report_left_messages(agent: Agent, folder: Path, counts: Mapping[Slot, int]
 def _is_stopped(agent: Agent, slot: Slot) -> bool:
     deployment = agent.ledger.site_revisions.get(deployment_of(slot))
     workload = deployment.workloads_by_name.get(workload_of(slot)) if deployment else None
+    if any(each.site == ALL_SITES and each.stops(slot) for each in agent.site_stops()):
+        return True
     return deployment is None or (workload is not None and not slot_kinds.is_active(workload))
 
 

@@ -16,6 +16,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.documents import Deployment, SiteStop
+from edge.documents.operator_signed import ALL_SITES
 from edge.model import Workload
 from edge.placement import slot_kinds
 from edge.runs import dependencies
@@ -145,9 +146,9 @@ def _must_stop(deployment: str, workload: Workload, inputs: StopOrderInput) -> b
     """Return whether the signed documents stop a workload, whose device may not know that yet."""
     revision = inputs.newest.get(deployment)
     newest = revision.workloads_by_name.get(workload.name) if revision else None
-    if newest is None or not slot_kinds.is_active(newest):
+    if revision is None or newest is None or not slot_kinds.is_active(newest):
         return True
-    stops = (each for each in inputs.site_stops if each.name == deployment)
-    if workload.every and any(each.includes(workload.name) for each in stops):
+    own = (e for e in inputs.site_stops if e.name == deployment and e.applies_to(revision.version))
+    if any(e.includes(workload.name) and (workload.every or e.site == ALL_SITES) for e in own):
         return True
     return active_hours.are_over(workload.hours, inputs.wall)

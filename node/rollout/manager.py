@@ -382,9 +382,10 @@ class RolloutManager(Struct, kw_only=True):
         return signed.rollout.keep_for
 
     def read_revision(self, name: str, version: int) -> Deployment | None:
-        """Load an older deployment revision from disk; return None if it is missing or corrupt."""
+        """Load an older revision, with the counts of `edgectl scale`; None if it is lost."""
         with suppress(EdgeError):  # damaged; it is requested from the hub elsewhere
-            return self.device.store.deployment(name, version)
+            if signed := self.device.store.deployment(name, version):
+                return self._ledger.scaled(signed)
         return None
 
     def _heads(self) -> Mapping[str, int]:

@@ -130,6 +130,7 @@ class JobScheduler(Struct, kw_only=True):
         """
         desired = tuple(replicas)
         jobs = {each.slot: each for each in desired if each.workload.run}
+        jobs = {slot: job for slot, job in jobs.items() if not self._is_interrupted_by_stop(job)}
         self._cancelled = busy & {*self._cancelled, *(self._jobs.keys() - jobs.keys())}
         existing = list(containers)
         self._unassign_jobs(jobs.keys(), existing, busy)
@@ -156,6 +157,11 @@ class JobScheduler(Struct, kw_only=True):
             self.states[slot] = state
         self.outputs.set_monitored_folders(filter(None, map(self._output, self._jobs)))
         return tuple(self._due(each) if each.slot in jobs else each for each in desired)
+
+    def _is_interrupted_by_stop(self, job: Replica) -> bool:
+        """Return whether `edgectl stop` for all sites interrupts a run, as if the job had left."""
+        is_stopped = any(each.removes_containers for each in job.holds)
+        return is_stopped and self.history(job.slot).unfinished_run is not None
 
     def function_slots(self) -> frozenset[str]:
         """Return the replica IDs of the functions, and of the workflow steps that follow them."""
@@ -313,10 +319,10 @@ class JobScheduler(Struct, kw_only=True):
         Raises `ConfigError` if a run is in progress or the job takes no message.
         """
         job = self._jobs.get(slot)
-        if job is None:
+        if job is None and slot not in self.unassigned:
             raise ConfigError(f"cannot run {slot}: it is a service, not a job")
-        if job.is_stopped:
-            raise ConfigError(f"cannot run {slot}: it is stopped at this site; see `edgectl start`")
+        if job is None or job.is_stopped:
+            raise ConfigError(f"cannot run {slot}: it is stopped; see `edgectl start`")
         history = self.history(slot)
         if history.unfinished_run is not None or job.has_pending_steps:
             problem = f"cannot run {slot}: {history.runs[-1].name} has not finished"

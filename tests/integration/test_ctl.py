@@ -408,7 +408,6 @@ def test_another_operator_starts_what_was_scaled_and_stopped(scenario):
 def test_plan_warns_that_a_deploy_ends_an_override(scenario):
     plan = scenario.rows("plan", scenario.manifest("web", "web:2", replicas=2))
     assert ["edgectl scale" in each for each in plan["warnings"]] == [True]
-    assert [field["path"] for field in plan["parts"][0]["fields"]] == ["replicas"]
 
 
 def test_scaling_an_unknown_name_exits_with_3(scenario):
@@ -435,11 +434,10 @@ def test_stop_and_start_do_not_promote_an_unfinished_rollout(scenario):
     scenario.ec("deploy", scenario.manifest("staged", env=rollout))
     second = scenario.manifest("staged", "web:2", env=rollout)
     scenario.ec("deploy", second, "--timeout", "1s", code=7)
-    scenario.ec("scale", "staged", "2", code=1)
     scenario.ec("stop", "staged")
     scenario.ec("start", "staged")
-    images = {row["name"]: row["images"] for row in scenario.rows("get", "deployments")}
-    assert images["staged"] == [f"{scenario.registry.name}/web:1"]
+    status = scenario.rows("rollout", "status", "staged")
+    assert (status["version"], status["phase"] == "done") == (2, False)
     scenario.ec("delete", "staged")
 
 
@@ -450,9 +448,6 @@ def test_a_canary_revision_without_replicas_applies_at_once(scenario):
     scenario.ec("stop", "idle")
     scenario.ec("start", "idle")
     scenario.ec("rollout", "undo", "idle", code=1)
-    assert "w stopped" in scenario.ec("rollout", "history", "idle").stdout
-    scenario.ec("rollout", "undo", "idle", "--to", "2", "--timeout", "10s")
-    scenario.ec("start", "idle")
     scenario.ec("deploy", scenario.manifest("idle", replicas=0, env=rollout), "--timeout", "10s")
     scenario.ec("delete", "idle")
 

@@ -238,9 +238,8 @@ def test_an_operator_drops_the_image_of_a_stolen_key(lab, ci):
     new_key()("edgectl release shop 2")
     new_key()("edgectl release shop 1", ExitCode.NOT_ALLOWED)
     lab.edgectl("deploy-key", "remove", "ci")
-    assert "--as-written" in lab.edgectl("stop", "shop", "--yes").stderr
+    lab.edgectl("stop", "shop", "--yes")
     lab.edgectl("deploy", shop(lab), "--yes", "--as-written")
-    lab.edgectl("start", "shop", "--yes")
     wait_for_version(lab, "1")
 
 

@@ -50,7 +50,7 @@ def deploy_with_key(world, web, **settings) -> None:
 
 def release(world, **fields) -> int:
     """Sign the next revision with a deploy key, and return the result of its rollout."""
-    before = newest(world)
+    before = world.hub.state.ledger.signed_deployments["shop"]
     image = deploy_keys.image("app", "2", reference=before.workloads[0].image.reference)
     image = replace(image, platforms=sim_fleet.fake_image(NEW["image"]).platforms)
     parent = world.hub.state.ledger.heads[before.stream].digest

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from edge.tools.ctl.actions import stops
 from edge.tools.ctl.deploy.planning import next_revision
 from edge.tools.ctl.output import toml
 from edge.tools.sim.operator import DEPLOY_TIME
@@ -56,6 +57,11 @@ def deploy(world: Simulation, workloads: dict, *options: str, **settings: object
 def sign_without_default_rollout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make `edgectl` sign as release 0.6.0 does, so that all devices get a revision at once."""
     monkeypatch.setattr(next_revision, "_skips_default_rollout", lambda *_: True)
+
+
+def sign_stops_as_revisions(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make `edgectl stop` act as it does while a device runs release 0.6.0."""
+    monkeypatch.setattr(stops, "find_outdated", lambda *_: "n1")
 
 
 def last_output(world) -> str:

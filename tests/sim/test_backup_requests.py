@@ -66,10 +66,10 @@ def test_a_request_fails_if_the_local_copy_has_no_room():
             request_backup(site)
 
 
-def test_a_request_ends_when_its_workload_is_stopped(monkeypatch):
+def test_a_request_ends_when_its_workload_is_deleted(monkeypatch):
     monkeypatch.setattr(restic, "TRANSFER_SECONDS", (150, 150))
     with backed_up_site() as site:
         results = start_backup(site)
-        site.operator.require("stop shop --yes")
+        site.operator.require("delete shop --yes")
         site.wait_until(lambda: results, seconds=100)
         assert isinstance(results[0], EdgeError)

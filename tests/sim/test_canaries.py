@@ -124,7 +124,7 @@ def test_advised_undo_skips_stopped_and_failed_revisions(world) -> None:
 
     assert deploy(world, {"db": SERVICE}) == ExitCode.OK
     assert deploy(world, {"db": SERVICE | CRASH}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
-    assert run(world, "stop shop --yes") == ExitCode.OK
+    assert deploy(world, {"db": SERVICE | {"replicas": 0}}) == ExitCode.OK
     assert deploy(world, {"db": SERVICE | NEW | CRASH}) == ExitCode.ROLLOUT_FAILED
     command = advice().split("`")[1].removeprefix("edgectl ")
     assert run(world, f"{command} --yes") == ExitCode.OK

@@ -297,6 +297,7 @@ def test_later_revision_does_not_end_the_test_at_an_idle_site(world, monkeypatch
     monkeypatch.setattr(readings, "FAULT_FACTOR", 1.0)
     release(infer, 1)
     if later == "stop":
+        commands.sign_stops_as_revisions(monkeypatch)
         run(world, "stop shop/ui --yes --timeout 60s")
     else:
         release(infer, 2)

@@ -22,4 +22,4 @@ def test_only_a_revision_that_runs_the_job_again_takes_a_restore_point(world):
     assert run(world, f"move shop/db --to {'n2' if primary == 'n3' else 'n3'}") == 0
     assert revisions_with_points(world) <= before
     assert deploy(world, workloads | {"migrate": job | {"env": {"STEP": "2"}}}) == 0
-    assert 4 in revisions_with_points(world)
+    assert 3 in revisions_with_points(world)

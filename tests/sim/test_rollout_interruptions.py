@@ -104,12 +104,13 @@ def test_deploy_stops_waiting_for_a_sick_device(world, workloads, kind) -> None:
     assert {e.started_in for e in world.run_for(60).container_runs if e.is_running} == {2}
 
 
-def test_scale_stops_waiting_for_the_dependants_of_a_sick_device(world) -> None:
+def test_start_stops_waiting_for_the_dependants_of_a_sick_device(world, monkeypatch) -> None:
+    commands.sign_stops_as_revisions(monkeypatch)
     workloads = {"db": app(1), "web": app(1) | {"needs": ["db"], "replicas": 2}}
-    assert deploy(world, workloads) == ExitCode.OK
+    assert deploy(world, workloads) == run(world, "stop shop/web --yes") == ExitCode.OK
     make_sick(world, "db", "hung-podman")
     began_at = world.kernel.now
-    assert run(world, "scale shop/web 3 --yes") == ExitCode.TIMED_OUT
+    assert run(world, "start shop/web --yes") == ExitCode.TIMED_OUT
     assert world.kernel.now < began_at + 45
 
 

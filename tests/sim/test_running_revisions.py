@@ -113,12 +113,13 @@ def test_note_stays_with_its_programs(world) -> None:
     assert deploy(world, 3) == ExitCode.OK
     assert running(world)["a"][2] == "-"
     history = json.loads(output_of(world, "rollout history shop -o json"))
-    assert [each["note"] for each in history] == ["first", "second", "", "", "", ""]
+    assert [each["note"] for each in history] == ["first", "second", "", ""]
 
 
 @long
 @two_sites
-def test_note_outlasts_the_history_limit(world) -> None:
+def test_note_outlasts_the_history_limit(world, monkeypatch) -> None:
+    commands.sign_stops_as_revisions(monkeypatch)
     assert deploy(world, 1, "--note first") == ExitCode.OK
     for command in ("stop", "start") * 6:
         assert run(world, f"{command} shop/db --yes") == ExitCode.OK

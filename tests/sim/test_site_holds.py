@@ -461,3 +461,13 @@ def test_move_is_refused_only_at_the_held_site(world) -> None:
     assert move("b", {"n3", "n4"}) == ExitCode.FAILURE
     assert move("a", {"n1", "n2"}) == ExitCode.OK
     assert starts_at(world, "b") == 1
+
+
+@long
+@sites(a=2, b=2)
+def test_stop_start_and_scale_reach_a_held_site(world) -> None:
+    assert deploy_app(world, 1) == hold(world, "b") == deploy_app(world, 2) == ExitCode.OK
+    assert run(world, "stop shop --yes") == ExitCode.OK
+    assert not running(world)
+    assert run(world, "start shop --yes") == run(world, "scale shop/web 2 --yes") == ExitCode.OK
+    assert sorted(running(world).values()) == ["1", "1", "2", "2"]

@@ -344,7 +344,7 @@ def test_start_during_a_slow_stop_follows_the_needs(world, monkeypatch) -> None:
     assert run(world, "stop shop --yes --timeout 1s") == ExitCode.TIMED_OUT
     run_until(world, lambda: runs(world, "db")[-1].was_stopped)  # after its dependants
     assert run(world, "start shop --yes --timeout 100s") == ExitCode.OK
-    assert serving(world) == all_at(3)
+    assert serving(world) == all_at(1)
     assert_order(world, since, names=("db", "web", "till"))
 
 

@@ -358,7 +358,12 @@ def test_hold_fails_until_the_site_has_received_it(world) -> None:
 @long
 @three_sites
 @pytest.mark.parametrize("together", [False, True])
-def test_workload_stops_at_once_while_an_earlier_wave_waits(world, together) -> None:
+@pytest.mark.parametrize("is_revision", [False, True], ids=["order", "revision"])
+def test_workload_stops_at_once_while_an_earlier_wave_waits(
+    world, monkeypatch, together, is_revision
+) -> None:
+    if is_revision:
+        commands.sign_stops_as_revisions(monkeypatch)
     pass_c_and_wait_for_b(world, together=together)
     starts = len(world.container_runs)
     assert run(world, "stop shop/ui --yes --timeout 60s") == ExitCode.OK
@@ -367,10 +372,11 @@ def test_workload_stops_at_once_while_an_earlier_wave_waits(world, together) -> 
     assert running == {"shop/web~a": "1", "shop/web~b": "1", "shop/web~c": "2"}
     assert len(world.container_runs) == starts
     assert run(world, "status") == ExitCode.OK
-    assert newest(world).workloads_by_name["ui"].env["BUILD"] == "1"  # what `start` would run
+    if is_revision:
+        assert newest(world).workloads_by_name["ui"].env["BUILD"] == "1"  # what `start` would run
     assert run(world, "rollout abort shop --yes") == ExitCode.OK
     restarted = [e for e in world.run_for(40).container_runs if e.is_running]
-    assert [each.workload.env["BUILD"] for each in restarted] == ["1"] * 6  # as the stop warns
+    assert [each.workload.env["BUILD"] for each in restarted] == ["1"] * (6 if is_revision else 3)
 
 
 @long

@@ -1,10 +1,10 @@
 """A scripted site at which `edgectl deploy` finds every image, and waits for no device."""
 
 from contextlib import closing
-from types import SimpleNamespace
 
 import pytest
 
+from edge.api.deployments import Status
 from edge.tools.ctl.registry.indexes import OciStartupConfig
 from edge.tools.ctl.registry.resolver import ImageResolver
 from edge.tools.ctl.waiting import watch
@@ -33,5 +33,6 @@ class AnyImage:
 @pytest.fixture
 def site(tmp_path, monkeypatch, capsysbinary):
     monkeypatch.setattr(ImageResolver, "open_lookup", lambda *_: closing(AnyImage()))
-    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: SimpleNamespace(replicas=()))
+    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: Status(name="shop", version=0))
+    scripted_site.skip_order_waits(monkeypatch)
     yield from scripted_site.open_site(tmp_path, monkeypatch, capsysbinary)

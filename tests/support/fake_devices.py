@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from edge import documents, envelope, joinfile, tls, topics, trust
 from edge.documents import Assignment, Member, Report, Secret
-from edge.model import Failure, ReplicaPlace, ReplicaStatus
+from edge.model import Failure, ReplicaPlace, ReplicaStatus, conditions
 from edge.model.switches import LayoutStatus
 from edge.mqtt.client import Connected, MqttClient, MqttMessage
 from edge.mqtt.connection import MqttSettings
@@ -194,6 +194,10 @@ class FakeDevice:
 
     def _status_fields(self, place: ReplicaPlace) -> dict[str, Any]:
         """A healthy replica passes a default rollout at once; in others, `mood` must say so."""
+        order = self.ledger.fleet_order(place.deployment)
+        if order and order.stops(place.slot, place.version):
+            hold = conditions.create(conditions.HOLD, conditions.STOP_HOLD, effect="stops")
+            return {"state": "ready", "healthy": True, "conditions": (hold,)}
         fields = self.mood(place)
         is_default = self.ledger.deployments[place.deployment].has_default_rollout
         return {"proved": is_default and fields.get("healthy", False), **fields}

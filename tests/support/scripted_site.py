@@ -15,10 +15,11 @@ from edge.model import Volume, VolumeStatus
 from edge.model.handovers import Handover
 from edge.model.replication import DataStatus
 from edge.tools.ctl import main
+from edge.tools.ctl.actions import stops
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.home import contexts, keys
 from edge.tools.ctl.remote import call_client
-from edge.tools.ctl.waiting import data_report, loop
+from edge.tools.ctl.waiting import data_report, loop, watch
 from tests.support import blob_hub, builders, offline_hub
 
 DEVICES = {name: builders.Device(name) for name in ("n1", "n2", "n3")}
@@ -144,6 +145,21 @@ class Site:
         call = FakeCall({"volumes": listing, "volume-backup": self.archive}.get(name, b"done\n"))
         self.calls += [] if name == "volumes" else [(node, name, body, call)]
         return call
+
+
+def skip_order_waits(monkeypatch):
+    """Make `stop`, `start` and `scale` return as soon as they have signed their order."""
+
+    def status(fleet, prepared, *_, **__):
+        return fleet.hub.status(prepared.deployment.name)[0]
+
+    monkeypatch.setattr(stops, "wait_for_order", status)
+    monkeypatch.setattr(watch, "wait_for_receipt", lambda *_: None)
+
+
+def sign_stops_as_revisions(monkeypatch):
+    """Make `stop` act as it does while a device runs release 0.6.0."""
+    monkeypatch.setattr(stops, "find_outdated", lambda *_: "n1")
 
 
 def open_site(tmp_path, monkeypatch, capsysbinary):

@@ -6,7 +6,7 @@
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from edge.documents import Deployment
+from edge.documents import Deployment, SiteStop
 from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
 from edge.tools.sim.device.daemon import SimDaemon
@@ -33,9 +33,16 @@ class InvariantMonitor:
 
     signed: dict[tuple[str, int], Deployment] = field(default_factory=dict)
     """Every deployment that was ever signed."""
+    counts: dict[tuple[str, str], int] = field(default_factory=dict)
+    """(Deployment, workload) → the highest count that `edgectl scale` has ever signed."""
     violations: list[str] = field(default_factory=list)
     _counters: dict[str, dict[str, tuple[int, ...]]] = field(default_factory=dict)
     _terms: dict[str, dict[str, int]] = field(default_factory=dict)
+
+    def record_counts(self, order: SiteStop) -> None:
+        for workload, count in order.counts.items():
+            key = (order.name, workload)
+            self.counts[key] = max(count, self.counts.get(key, 0))
 
     def on_disk_restored(self, node: SimDevice) -> None:
         """Forget a device's highest versions, as a restored backup may have older ones."""

@@ -23,7 +23,7 @@ class ProposedUpdate(Struct, frozen=True, kw_only=True):
     replica: ResolvedReplica
     interim: ReplicaRevision
     is_stopped: bool = False
-    """Whether an operator has stopped the replica at this site."""
+    """Whether an operator has stopped the replica."""
     has_failed_dependency: bool = False
     """Whether a dependency has failed in the chosen revision."""
 
@@ -41,7 +41,7 @@ def choose_interim_revisions(
 def _propose_update(replica: ResolvedReplica, inputs: DesiredStateInput) -> ProposedUpdate:
     present = replica.present or replica.chosen
     # A stopped replica waits for its dependencies when it starts, not at an old revision.
-    if any(each.stops(replica.chosen.place.slot) for each in inputs.stops):
+    if any(each.stops(present.place.slot, present.place.version) for each in inputs.stops):
         return ProposedUpdate(replica=replica, interim=present, is_stopped=True)
     rollback = replica.rollback
     if rollback and _awaits_failed_dependency(replica.chosen, inputs):

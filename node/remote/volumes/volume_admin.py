@@ -102,7 +102,14 @@ def mounting_replicas(
     image_volume = inventory.find(volume.deployment, volume.volume)
     if image_volume and _is_in_use(context, image_volume, inventory):
         slots.add(image_volume.slot)
-    return tuple(sorted(slots))
+    return tuple(sorted(slots - _stopped_everywhere(context)))
+
+
+def _stopped_everywhere(context: HandlerContext) -> set[str]:
+    """Return the replicas that `edgectl stop` has ended, so that their volumes can be replaced."""
+    replicas = calls.assigned_replicas(context)
+    stopped = {str(e.slot) for e in replicas if any(hold.removes_containers for hold in e.holds)}
+    return stopped - {each.slot for each in context.agent.observed.containers if each.is_alive}
 
 
 def _is_in_use(

@@ -64,6 +64,8 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     """Whether a container uses the data."""
     has_container: bool = False
     """Whether such a container exists in any state, or is being started or removed."""
+    has_stop_order: bool = False
+    """Whether an operator has stopped them with `edgectl stop`."""
     is_stopped: bool = False
     """Whether no container runs, and the reconciler has confirmed that it will start none."""
     is_healthy: bool = False

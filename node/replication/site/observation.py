@@ -343,6 +343,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             finished_jobs=_finished_jobs(spec, statuses),
             is_running=any(spec.uses_data(each.slot) for each in running),
             has_container=any(spec.uses_data(e) for e in slots if e in with_container),
+            has_stop_order=any(stop.stops(e) for stop in agent.site_stops() for e in services),
             is_stopped=is_confirmed and not (running or is_busy or self._has_predecessor(spec)),
             is_healthy=all(observed.healthy_revision(each) for each in services),
             is_updating=any(_is_updating(statuses.get(e), places[e].version) for e in services),

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 
 from edge.documents import Plan, codec, kinds
+from edge.documents.operator_signed import ALL_SITES
 from edge.errors import WireError
 from edge.names import deployment_of
 from edge.trust import Ledger
@@ -67,7 +68,7 @@ def may_peer_fetch_document(neighbour: str, stream: str, ledger: Ledger) -> bool
     if kind in DEPLOYMENT_DOCUMENT_KINDS:
         return _may_run(neighbour, about, ledger)
     if kind == "stop":
-        return about.partition("/")[2] == site
+        return about.partition("/")[2] in {site, ALL_SITES}
     if kind in kinds.kinds_for("device"):
         return kinds.is_shared(stream)
     return kind == "member" or stream in _site_wide_streams(site)

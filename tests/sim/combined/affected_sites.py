@@ -26,6 +26,8 @@ def was_interrupted(facts: Facts, deployment: str, sites: set[str], since: float
     changed = {name for name, each in facts.devices.items() if signed_at(each) > since}
     stops = (each.stop for each in facts.stops.periods if each.began_at > since)
     stopped = {each.site for each in stops if each.name == deployment}
+    if "" in stopped:
+        return True
     return bool(sites & (stopped | sites_of(facts, changed | facts.disturbed_since(since))))
 
 

@@ -24,6 +24,7 @@ from edge.errors import EdgeError, Unreachable
 from edge.manifest.references import Reference
 from edge.model import Image
 from edge.tools.ctl import health_rows, main
+from edge.tools.ctl.actions import stops
 from edge.tools.ctl.deploy.fitting import failover_modes
 from edge.tools.ctl.deploy.planning import next_revision
 from edge.tools.ctl.deploy.revisions import finished_jobs
@@ -236,6 +237,7 @@ def old_defaults(*names: OldDefault) -> Iterator[None]:
     * ``failover``: the default is ``available``, and any written mode is accepted.
     * ``jobs``: every revision repeats the run-once jobs.
     * ``rollout``: without ``[rollout]``, all devices get a revision at once, and none rolls back.
+    * ``stops``: `stop` and `start` sign a revision.
     """
     with ExitStack() as stack:
         for default, owner, name, replacement in (
@@ -244,6 +246,7 @@ def old_defaults(*names: OldDefault) -> Iterator[None]:
             ("failover", failover_modes, "find_problem", lambda *_: ""),
             ("jobs", finished_jobs, "with_labels", lambda new, *_: _without_job_labels(new)),
             ("rollout", next_revision, "_skips_default_rollout", lambda *_: True),
+            ("stops", stops, "find_outdated", lambda *_: "n1"),
         ):
             if default in names:
                 stack.enter_context(patch.object(owner, name, replacement))

@@ -69,7 +69,8 @@ def _command(line: str, site: str) -> Command:
 
 def end_exceptions(facts: Facts, operator: Operator, settle: Callable[[], None]) -> None:
     """Start every stopped site and end every hold, one at a time, so that they must catch up."""
-    for period in [e for e in facts.stops.current() if e.stop.name in facts.newest]:
+    at_sites = (each for each in facts.stops.current() if each.stop.site)
+    for period in [each for each in at_sites if each.stop.name in facts.newest]:
         operator.execute(_command(f"start {period.stop.name}", period.stop.site))
         settle()
     for name in list(facts.newest):

@@ -39,10 +39,14 @@ RECOVERY_SECONDS = 10.0
 class Facts:
     """Follows one simulation."""
 
-    def __init__(self, simulation: Simulation, *, repeats_jobs: bool = False) -> None:
+    def __init__(
+        self, simulation: Simulation, *, repeats_jobs: bool = False, signs_stops: bool = False
+    ) -> None:
         self.simulation = simulation
         self.repeats_jobs = repeats_jobs
         """Whether `edgectl` signs as release 0.6.0 does, so that every revision runs its jobs."""
+        self.signs_stops = signs_stops
+        """Whether `stop` and `start` sign a revision, as they do beside release 0.6.0."""
         self.revisions = simulation.monitor.signed
         self.newest: dict[str, Deployment] = {}
         self.controls: dict[tuple[str, int], list[str]] = defaultdict(list)
@@ -101,6 +105,8 @@ class Facts:
                 self.revoked = {self.simulation.environment.names[e] for e in document.devices}
                 self.evictions += [(name, self.now) for name in self.revoked]
                 self.revoked_at = dict.fromkeys(self.revoked, self.now) | self.revoked_at
+            case documents.SiteStop():
+                self.simulation.monitor.record_counts(document)
             case Control():
                 self.controls[document.name, document.target].append(document.action)
             case Node():
@@ -244,7 +250,8 @@ class Facts:
         """Yield the replicas that a revision asks for, apart from stopped ones; holds apply."""
         for slot, workload in self._slots_under_holds(revision):
             site = self.site_of_slot(slot)
-            if not self.stops.was_stopped(slot, site, self.now):
+            is_stopped = self.stops.is_stopped_in(self.revision_at_site(revision, slot), slot)
+            if not (is_stopped or self.stops.was_stopped(slot, site, self.now)):
                 yield slot, workload
 
     def _slots_under_holds(self, revision: Deployment) -> Iterator[tuple[str, Workload]]:
@@ -278,16 +285,17 @@ class Facts:
 
     def signed_slots(self, revision: Deployment) -> Iterator[tuple[str, Workload]]:
         for workload in revision.workloads:
+            count = self.stops.count(revision, workload)
             if workload.every == "site":
                 sites = (e for e in self.simulation.scenario.sites if _runs_at(workload, e))
-                numbers = ["", *(f".{each}" for each in range(2, workload.replicas + 1))]
+                numbers = ["", *(f".{each}" for each in range(2, count + 1))]
                 suffixes = [f"~{site}{number}" for site in sites for number in numbers]
             elif workload.every:
                 devices = (each for each in self.devices.values() if _matches(each, workload))
                 devices = (each for each in devices if each.name not in self.revoked)
                 suffixes = [f"@{each.name}" for each in devices if each.scheduling != "drained"]
             else:
-                suffixes = [f".{index + 1}" for index in range(workload.replicas)]
+                suffixes = [f".{index + 1}" for index in range(count)]
             for suffix in suffixes:
                 yield f"{revision.name}/{workload.name}{suffix}", workload
 

@@ -157,7 +157,9 @@ class Operator:
         if site_exceptions.is_site_command(command.line):
             return site_exceptions.prepare_check(facts, command.line)
         match command.line.split():
-            case ["deploy" | "scale" | "stop" | "start", name, *_] | ["rollout", "undo", name, *_]:
+            case ["scale" | "stop" | "start", *_]:
+                return site_exceptions.prepare_fleet_check(facts, command.line)
+            case ["deploy", name, *_] | ["rollout", "undo", name, *_]:
                 return self._revision_check(command, name.removesuffix(".toml"))
             case ["delete", name, *_]:
                 return lambda process: effects.check_removed(facts, name, set(), process.began_at)
@@ -170,9 +172,8 @@ class Operator:
         return lambda _: ()
 
     def _revision_check(self, command: Command, name: str) -> EffectCheck:
-        """Check a command that signs a revision of a deployment or workload."""
+        """Check a command that signs a revision of a deployment."""
         facts = self._facts
-        line = command.line
         before = facts.newest.get(deployment_of(name))
 
         def check(process: Process) -> Iterator[str]:
@@ -180,12 +181,8 @@ class Operator:
             if revision is None or not self._is_requested(command, before, revision):
                 yield "the signed revision is not the requested one"
                 return
-            if line.startswith(("stop", "scale")):
-                kept = {slot for slot, _ in facts.signed_slots(revision)}
-                yield from effects.check_removed(facts, name, kept, process.began_at)
-            if not line.startswith("stop"):
-                yield from effects.check_deployed(facts, revision, process)
-                yield from effects.check_switched(facts, revision)
+            yield from effects.check_deployed(facts, revision, process)
+            yield from effects.check_switched(facts, revision)
 
         return check
 
@@ -200,20 +197,6 @@ class Operator:
                     earlier.pop()
                 contents = [list(map(content, each.workloads)) for each in earlier]
                 return list(map(content, signed.workloads)) in contents
-            case ["start", *_]:
-                return all(each.replicas or each.every for each in signed.workloads)
-            case ["stop", target, *_]:
-                return not any(slot.startswith(target) for slot, _ in facts.slots(signed))
-            case ["scale", target, count, *_]:
-                scaled = signed.workloads_by_name[target.partition("/")[2]]
-                # After a rollback, the command changes the rollback target.
-                bases = (before, facts.fallback(before) or before)
-                old = [e for base in bases for e in base.workloads if e.name == scaled.name]
-                is_same_kind = any(
-                    e.every == scaled.every or not (e.every or e.replicas) for e in old
-                )
-                replicas = (scaled.replicas or 1) if scaled.every == "site" else scaled.replicas
-                return is_same_kind and replicas == int(count)
         return manifests.matches_manifest(command.manifest, signed)
 
     def _secret_check(self, command: Command, secret: str, options: list[str]) -> EffectCheck:

@@ -39,7 +39,9 @@ class RandomOperator:
             weights[self._control_rollout] = 8
         if any(each.secrets for each in newest.workloads):
             weights[self._rotate_secret] = 5
-        if not all(each.replicas or each.every for each in newest.workloads):
+        stops = self._facts.stops.current()
+        is_stopped = any((e.stop.name, e.stop.site) == (name, "") for e in stops)
+        if is_stopped or not all(each.replicas or each.every for each in newest.workloads):
             weights[self._start] = 15
         (command,) = self._rng.choices(list(weights), list(weights.values()))
         command(name)

@@ -59,7 +59,7 @@ class Wait(_Line, frozen=True, kw_only=True, tag="wait"):
 
 
 Step = Command | Fault | Loss | Wait
-OldDefault = Literal["failover", "jobs", "rollout"]
+OldDefault = Literal["failover", "jobs", "rollout", "stops"]
 
 
 class Script(_Line, frozen=True, kw_only=True):

@@ -55,6 +55,39 @@ def prepare_check(facts: Facts, line: str) -> Callable[[Process], Iterable[str]]
     return check_site
 
 
+def prepare_fleet_check(facts: Facts, line: str) -> Callable[[Process], Iterable[str]]:
+    """Return the check of `stop`, `start` or `scale` for all sites."""
+    verb, target, *arguments = line.split()
+    name, _, workload = target.partition("/")
+    count = int(arguments[0]) if verb == "scale" else None
+
+    def check(process: Process) -> Iterator[str]:
+        if not facts.signs_stops and any(isinstance(e, Deployment) for e in process.documents):
+            yield "it has signed a revision"
+        if verb == "stop" or count == 0:
+            problems = list(effects.check_removed(facts, target, set(), process.began_at))
+        else:
+            problems = list(_check_started(facts, process, target, ""))
+        if count and (newest := facts.newest.get(name)):
+            revisions = (newest, facts.fallback(newest) or newest)
+            scaled = [(e, w) for e in revisions for w in e.workloads if workload in {"", w.name}]
+            if all(facts.stops.count(*each) != count for each in scaled):
+                problems.append("the signed order is not the requested one")
+            kept = {slot for each in revisions for slot, _ in facts.signed_slots(each)}
+            problems += effects.check_removed(facts, target, kept, process.began_at)
+        if problems and not _is_overtaken(facts, process):
+            yield from problems
+
+    return check
+
+
+def _is_overtaken(facts: Facts, process: Process) -> bool:
+    others = (each for each in facts.stops.periods if each.stop not in process.documents)
+    times = (at for each in others for at in (each.began_at, each.ended_at))
+    is_overtaken = any(process.began_at + REPORT_DELAY < at <= facts.now for at in times)
+    return facts.is_excused({Allowance.SITE_COMMAND_OVERTAKEN: is_overtaken})
+
+
 def _check_stopped(facts: Facts, process: Process, target: str, site: str) -> Iterator[str]:
     local = (each for each in facts.running() if facts.devices[each.node].site == site)
     runs = (e for e in local if e.slot.startswith(target) and parts_of(e.slot)[1] != ".")
@@ -83,9 +116,11 @@ def _check_started(facts: Facts, process: Process, target: str, site: str) -> It
         is_due = (
             slot.startswith(target) and slot in has_run and not (workload.run or workload.hours)
         )
-        if not is_due or slot.partition("~")[2] != site or slot in ready:
+        if not is_due or site not in {"", slot.partition("~")[2]} or slot in ready:
             continue
+        is_offline = not site and facts.allowed_devices(slot, workload) & disturbed
         excuses = {
+            Allowance.OFFLINE_DEVICE: is_offline and "offline devices" in process.output,
             # If nothing was stopped, the command repeats the last reports.
             Allowance.STALE_REPORT: not process.documents and slot in last_ready,
             Allowance.START_AFTER_FAILURE: facts.has_failed(newest),
@@ -130,7 +165,8 @@ def find_violations(
 ) -> Iterator[str]:
     for period in facts.stops.periods:
         yield from _starts_despite_stop(facts, period)
-        yield from _disruptions_elsewhere(facts, period, steps)
+        if period.stop.site:
+            yield from _disruptions_elsewhere(facts, period, steps)
     yield from _lost_holds(facts, processes)
     for hold in facts.holds.periods:
         yield from _starts_despite_hold(facts, hold)
@@ -149,7 +185,7 @@ def _starts_despite_stop(facts: Facts, period: StopPeriod) -> Iterator[str]:
         missed &= facts.disturbed_between(run.began_at - REPORT_DELAY, run.began_at)
         if not facts.is_excused({Allowance.STOP_MISSED: run.node in missed}):
             started = f"{run.slot} started on {run.node} at {run.began_at:.1f} s"
-            yield f"{Rule.SAFETY}: {started}, although its site was stopped"
+            yield f"{Rule.SAFETY}: {started}, although it was stopped"
 
 
 def _disruptions_elsewhere(

@@ -107,6 +107,7 @@ def stop_holds(cell: Cell) -> None:
     cell.wait_for_all_containers()
     rows = cell.rows()
     node = cell.containers()[0].node
+    revision = cell.world.hub.state.ledger.deployments["shop"].version
     cell.run("stop shop --yes")
     starts = len(cell.world.container_runs)
     cell.world.hub.restart()
@@ -115,6 +116,7 @@ def stop_holds(cell: Cell) -> None:
     assert not cell.containers()
     assert len(cell.world.container_runs) == starts
     cell.run("start shop --yes")
+    assert cell.world.hub.state.ledger.deployments["shop"].version == revision
     assert not cell.replicas_without(rows)
     cell.run("status")
 
@@ -301,10 +303,7 @@ ROWS = {
     ),
     "stop": Row(
         stop_holds,
-        mutation=(
-            "edge.tools.ctl.deploy.revisions.overrides.stop_workload",
-            lambda workload: workload,
-        ),
+        mutation=("edge.documents.SiteStop.stops", lambda *_: False),
     ),
     "site-stop": Row(
         stop_of_a_site_holds,

@@ -39,7 +39,7 @@ def prepare(fleet: Fleet, name: str, site: str, to: int | None, *, is_off: bool)
     """Prepare the order that holds a site on revision ``to``, or on the one that it runs."""
     problem = f"cannot {'end the hold of' if is_off else 'hold'} {name} at site {site}"
     newest = fleet.snapshot.require_deployment(name)
-    if newest not in fleet.permitted_deployments():
+    if fleet.ledger.scaled(newest) not in fleet.permitted_deployments():
         advice = "ask an operator who may deploy it"
         raise TrustError(
             "out-of-scope", f"{problem}: it is outside your permission scope; {advice}"

@@ -225,7 +225,7 @@ def find_unfinished_undo(fleet: Fleet, name: str, to: int | None) -> Deployment 
 def finish_undo(fleet: Fleet, revision: Deployment, timeout: float | None) -> None:
     """Sign ``--now`` for an unfinished undo, and wait for its rollout; raise if that fails."""
     emergencies.free_revision(fleet, revision, is_undo=True)
-    watch.wait_for_revision(fleet, deploy_steps(revision), timeout)
+    watch.wait_for_revision(fleet, deploy_steps(fleet.ledger.scaled(revision)), timeout)
 
 
 def submit_undo(
@@ -242,9 +242,9 @@ def submit_undo(
         emergencies.record_undo(fleet, deployed)
     stopped = overrides.stopped_workloads(deployed)
     if stopped and not outcome.has_staged_rollout(deployed):
-        scale_down = ScaleDown(deployment=deployed, reduced=stopped)
+        scale_down = ScaleDown(deployment=fleet.ledger.scaled(deployed), reduced=stopped)
         watch.wait_for_revision(fleet, [scale_down], timeout)
-    steps = deploy_steps(deployed, switched=draft.plan.switched_workloads)
+    steps = deploy_steps(fleet.ledger.scaled(deployed), switched=draft.plan.switched_workloads)
     watch.wait_for_revision(fleet, steps, timeout)  # a full timeout again
 
 

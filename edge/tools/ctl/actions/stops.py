@@ -1,18 +1,20 @@
-"""Stops and starts a deployment at one site, without a new revision."""
+"""Stops and starts a deployment, at one site or at all, without a new revision."""
 
-import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import placement
 from edge.api.deployments import Status
 from edge.api.nodes import NodeRow
-from edge.documents import Deployment, SiteStop, schemas
-from edge.documents.operator_signed import ALL_WORKLOADS
-from edge.errors import ConfigError, TrustError
-from edge.model import conditions
-from edge.names import deployment_of, matches_site
+from edge.documents import Deployment, Document, SiteStop, schemas
+from edge.documents.operator_signed import ALL_SITES, ALL_WORKLOADS
+from edge.errors import ConfigError, RequestError, TrustError
+from edge.model import Workload, conditions
+from edge.names import SiteName, deployment_of, matches_site
+from edge.placement.slot_kinds import is_active
 from edge.rollout.waves import wave_of
 from edge.runs import dependencies
 from edge.tools.ctl.deploy.planning import site_stops
@@ -20,76 +22,164 @@ from edge.tools.ctl.deploy.revisions import overrides, stopped_sites
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.remote import targets
-from edge.tools.ctl.rollout import old_revisions
-from edge.tools.ctl.waiting import loop
-from edge.tools.ctl.waiting.deploy import DeploymentRows
-from edge.tools.ctl.waiting.moves import FleetRows
-from edge.tools.ctl.waiting.site_stops import SiteStarted, SiteStopped, StartReceived
+from edge.tools.ctl.rollout import current_revision, old_revisions
+from edge.tools.ctl.waiting import loop, watch
+from edge.tools.ctl.waiting.deploy import DeploymentRows, Election
+from edge.tools.ctl.waiting.site_stops import OrderStep, SiteStarted, SiteStopped, SurplusRemoved
 from edge.trust import authority
 from edge.util.text_utils import join_truncated
 
+FLEET_ORDER_SCHEMA = 15
+"""UNTIL 0.8.0: release 0.6.0 cannot read the order for all sites."""
+
 
 class PreparedStop(Struct, frozen=True, kw_only=True):
-    """A request to stop or start a deployment at one site, prepared but not yet signed."""
+    """A request to stop, start or scale a deployment, prepared but not yet signed."""
 
     deployment: Deployment
+    """The revision in effect, with the workloads of the other revisions that may run."""
+    running: Sequence[Deployment]
+    """The revision in effect, and then the one that an unfinished rollout replaces."""
     document: SiteStop
+    stored: SiteStop | None
+    """The order that `document` replaces, unless that is empty."""
+    other_stops: Mapping[str, SiteStop]
+    """The deployment's other orders, by site."""
     is_stop: bool
-    is_new: bool
-    """False if the same request is in force, so that the command only waits."""
+    is_lapsed: bool
+    """Whether the stored order's signer was removed or has expired."""
     workloads: frozenset[str]
     """The workloads whose replicas the command waits for."""
+    count: int = 0
+    """The number of replicas, if the request is to scale."""
+    prerequisites: tuple[Document, ...] = ()
+    """The secrets and voters that new replicas need."""
     warnings: tuple[str, ...] = ()
 
-
-def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool) -> PreparedStop:
-    """Prepare the stop or start of ``DEPLOYMENT[/WORKLOAD]`` at a site; raise if it cannot work."""
-    problem = f"cannot {'stop' if is_stop else 'start'} {target} at site {site}"
-    newest = fleet.snapshot.require_deployment(deployment_of(target))
-    if newest not in fleet.permitted_deployments():
-        advice = "ask an operator who may deploy it"
-        raise TrustError(
-            "out-of-scope", f"{problem}: it is outside your permission scope; {advice}"
+    @property
+    def is_new(self) -> bool:
+        """Return False if the same request is in force, so that the command only waits."""
+        if self.stored is None:
+            return not self.document.is_empty
+        stored = replace(
+            self.stored, version=self.document.version, issued_at=self.document.issued_at
         )
-    before = site_stops.fetch_stops(fleet.snapshot, newest.name).get(site)
-    if held := before and old_revisions.fetch_unverified_revision(
-        fleet, newest.name, before.held_at
-    ):
-        newest = replace(newest, workloads=held.workloads)
-    selected = {each.name for each in targets.matching_workloads(newest, target)}
+        return self.is_lapsed or stored != self.document
+
+
+def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool, verb: str = "") -> PreparedStop:
+    """Prepare the stop or start of ``DEPLOYMENT[/WORKLOAD]``; raise if it cannot work.
+
+    ``site`` may be `ALL_SITES`. ``verb`` names the command in errors, if it is another one.
+    """
+    verb = verb or ("stop" if is_stop else "start")
+    problem = f"cannot {verb} {target}{sites.describe_place(site)}"
+    newest = fleet.snapshot.require_deployment(deployment_of(target))
+    fleet.require_permitted(newest.name, problem)
+    running = _running_revisions(fleet, newest) if site == ALL_SITES else (newest,)
+    deployment = _with_all_workloads(*running, newest, *old_revisions.fetch_held(fleet, newest))
+    if held := _held_revision(fleet, newest, site):
+        deployment = replace(newest, workloads=held.workloads)
+    selected = {each.name for each in targets.matching_workloads(deployment, target)}
+    orders = site_stops.fetch_stops(fleet.snapshot, newest.name)
+    stored = orders.pop(site, None)
+    before = stored if stored and stored.applies_to(deployment.version) else None
     is_retired = before is not None and not is_stop  # its devices may all have moved
-    devices = [] if is_retired else sites.require_site(fleet.snapshot.nodes(), site)
+    has_devices = site != ALL_SITES and not is_retired
+    devices = sites.require_site(fleet.snapshot.nodes(), site) if has_devices else []
     name = target.partition("/")[2]
-    is_verified = before is None or site_stops.is_verified(fleet.snapshot, before)
+    is_verified = stored is None or site_stops.is_verified(fleet.snapshot, stored)
     if before and (name or before.held_at) and not is_verified:
         advice = "run `edgectl operator countersign` first, or name the whole deployment"
         raise TrustError("not-authorised", f"{problem}: its stop cannot be verified; {advice}")
+    document = site_stops.next_stop(fleet, newest, site, before if is_verified else None)
     try:
         change = stopped_sites.after_stop if is_stop else stopped_sites.after_start
-        document = site_stops.next_stop(fleet, newest, site, before if is_verified else None)
-        document = replace(document, workloads=change(newest, site, before, name))
+        document = replace(document, workloads=change(deployment, site, before, name), until=0)
         _check_devices(document, devices if is_stop else [])
     except ConfigError as error:
         raise ConfigError(f"{problem}: {error}") from error
-    local = stopped_sites.site_workloads(newest.workloads, site)
-    inactive = sorted(selected.intersection(overrides.stopped_workloads(newest)))
+    inactive = [] if site == ALL_SITES else _stopped_everywhere(fleet, newest, selected)
     if inactive and not is_stop and before is None:
         advice = f"run `edgectl start {target}` without --site"
         raise ConfigError(
             f"{problem}: {join_truncated(inactive)} is stopped at all sites; {advice}"
         )
-    is_lapsed = not is_verified or authority.lapsed_signers(
-        fleet.ledger, document.stream, fleet.now()
-    )
-    warnings = _stop_warnings(newest, document, devices) if is_stop else _start_warnings(inactive)
+    warnings = [
+        *(_stop_warnings(newest, document, devices) if is_stop else _start_warnings(inactive))
+    ]
+    if before and before.counts and not is_verified:
+        warnings.append("the counts of `edgectl scale` cannot be verified, so this ends them")
+    lapsed = authority.lapsed_signers(fleet.ledger, document.stream, fleet.now())
     return PreparedStop(
-        deployment=newest,
+        deployment=deployment,
+        running=running,
         document=document,
+        stored=stored,
+        other_stops=orders,
         is_stop=is_stop,
-        is_new=bool(is_lapsed) or document.workloads != (before.workloads if before else ()),
-        workloads=frozenset(selected.intersection(local)),
+        is_lapsed=bool(lapsed) or not is_verified,
+        workloads=frozenset(selected).intersection(
+            stopped_sites.stoppable_workloads(deployment, site)
+        ),
         warnings=tuple(warnings),
     )
+
+
+def _held_revision(fleet: Fleet, newest: Deployment, site: str) -> Deployment | None:
+    number = site_stops.fetch_holds(fleet.snapshot, newest.name).get(site)
+    return old_revisions.fetch_unverified_revision(fleet, newest.name, number) if number else None
+
+
+def _running_revisions(fleet: Fleet, newest: Deployment) -> tuple[Deployment, ...]:
+    with suppress(RequestError, TrustError):  # a stop must work without the earlier revision
+        return current_revision.fetch_running(fleet, newest, fleet.snapshot.replicas(newest.name))
+    return (newest,)
+
+
+def _with_all_workloads(effective: Deployment, *others: Deployment) -> Deployment:
+    workloads: dict[str, Workload] = {}
+    for revision in (effective, *others):
+        for workload in revision.workloads:
+            workloads.setdefault(workload.name, workload)
+    return replace(effective, workloads=tuple(workloads.values()))
+
+
+def _stopped_everywhere(fleet: Fleet, newest: Deployment, selected: set[str]) -> list[str]:
+    stopped = overrides.stopped_workloads(newest, fleet.ledger.fleet_order(newest.name))
+    return sorted(selected.intersection(stopped))
+
+
+def find_outdated(fleet: Fleet, deployment: Deployment) -> str:
+    """Name the hub or the affected devices, if they cannot read the order for all sites.
+
+    A device is affected if it could run a replica, or is at a site that has one. During the trial
+    of an upgrade, it reports the schema of the release to which it may roll back.
+
+    UNTIL 0.8.0: that is release 0.6.0.
+    """
+    if fleet.snapshot.hub_info().schema < FLEET_ORDER_SCHEMA:
+        return "the hub"
+    used_sites = {row.site for row in fleet.snapshot.replicas(deployment.name)}
+    workloads = overrides.as_started(deployment).workloads
+
+    def is_affected(node: NodeRow) -> bool:
+        site = SiteName(node.site)
+        problems = (placement.eligible(each, site=site, labels=node.labels) for each in workloads)
+        return site in used_sites or not all(problems)
+
+    old = (e for e in fleet.snapshot.nodes() if 0 < e.schema < FLEET_ORDER_SCHEMA)
+    return join_truncated(e.name for e in old if e.state != "revoked" and is_affected(e))
+
+
+def check_has_replicas(fleet: Fleet, prepared: PreparedStop, target: str) -> None:
+    """Raise if `edgectl start` could start nothing, because the manifest asks for no replica."""
+    started = fleet.ledger.scaled(overrides.as_started(prepared.deployment))
+    selected = targets.matching_workloads(started, target)
+    if not any(map(is_active, selected)):
+        example = f"`edgectl scale {prepared.deployment.name}/{selected[0].name} 1`"
+        cause = f"it was deployed with replicas = 0; set a number, such as {example}"
+        raise ConfigError(f"cannot start {target}: {cause}")
 
 
 def _check_devices(stop: SiteStop, devices: list[NodeRow]) -> None:
@@ -103,6 +193,8 @@ def _check_devices(stop: SiteStop, devices: list[NodeRow]) -> None:
 
 
 def _stop_warnings(newest: Deployment, stop: SiteStop, devices: list[NodeRow]) -> Iterator[str]:
+    if stop.site == ALL_SITES:
+        return
     numbered = [each.name for each in newest.workloads if each.replicas and not each.every]
     if numbered and ALL_WORKLOADS in stop.workloads:
         yield f"{join_truncated(numbered)} keeps running: without `every`, it belongs to no site"
@@ -127,41 +219,81 @@ def _start_warnings(inactive: list[str]) -> Iterator[str]:
 def submit(
     fleet: Fleet, prepared: PreparedStop, timeout: float | None, *, allow_unplaced: bool
 ) -> Status:
-    """Sign the stop or start, and wait until the site has obeyed it; raise on any other outcome."""
-    site = prepared.document.site
-    deployment = prepared.deployment
-    before = None if prepared.is_stop else fleet.hub.status(deployment.name)[0]
-    if prepared.is_new:
-        fleet.submit(prepared.document)
-    if prepared.is_stop:
-        step = SiteStopped(
-            deployment=deployment, site=site, stop=prepared.document, workloads=prepared.workloads
-        )
-        status = _wait_for_site(fleet, prepared, step, timeout)
-        _warn_of_offline_standbys(fleet, prepared.document)
-        return status
-    if start := prepared.document if prepared.is_new else _stored_document(fleet, prepared):
-        timeout = _wait_for_receipt(fleet, start, prepared.workloads, timeout)
-    replicas = before.replicas if before else ()
-    started = SiteStarted(
-        deployment=deployment,
-        site=site,
+    """Sign the order, and wait until the devices have obeyed it; raise on any other outcome."""
+    before = None if prepared.is_stop else fleet.hub.status(prepared.deployment.name)[0]
+    if prepared.is_new or prepared.prerequisites:
+        fleet.submit(*prepared.prerequisites, *([prepared.document] if prepared.is_new else []))
+    return wait_for_order(fleet, prepared, before, timeout, allow_unplaced=allow_unplaced)
+
+
+def wait_for_order(
+    fleet: Fleet,
+    prepared: PreparedStop,
+    before: Status | None,
+    timeout: float | None,
+    *,
+    allow_unplaced: bool,
+) -> Status:
+    """Wait until the devices have obeyed an order; ``before`` is the status before a start."""
+    if before is not None:
+        return _wait_for_start(fleet, prepared, before, timeout, allow_unplaced=allow_unplaced)
+    step = SiteStopped(
+        deployment=prepared.deployment,
+        site=prepared.document.site,
         stop=prepared.document,
         workloads=prepared.workloads,
-        allow_unplaced=allow_unplaced,
-        known_failures={each.slot for each in before.failures} if before else (),
-        known_rollbacks={e.slot for e in replicas if conditions.find(e, conditions.ROLLED_BACK)},
     )
-    return _wait_for_site(fleet, prepared, started, timeout)
+    status = _wait(fleet, prepared, step, timeout)
+    _warn_of_offline_standbys(fleet, prepared.document, status)
+    return status
 
 
-def _wait_for_site(
-    fleet: Fleet, prepared: PreparedStop, step: SiteStopped | SiteStarted, timeout: float | None
+def _wait_for_start(
+    fleet: Fleet,
+    prepared: PreparedStop,
+    before: Status,
+    timeout: float | None,
+    *,
+    allow_unplaced: bool,
 ) -> Status:
-    """Wait until a site has carried out `stop --site` or `start --site`; return the status.
+    deployment = prepared.deployment
+    order = prepared.document
+    if signed := _stored_document(fleet, prepared):
+        timeout = watch.wait_for_receipt(fleet.hub, signed, prepared.workloads, timeout)
+    if prepared.count:
+        removed = SurplusRemoved(
+            deployment=deployment,
+            site=order.site,
+            stop=order,
+            workloads=prepared.workloads,
+            count=prepared.count,
+            counts=order.counts,
+        )
+        _wait(fleet, prepared, removed, timeout)
+    rolled_back = (e for e in before.replicas if conditions.find(e, conditions.ROLLED_BACK))
+    started = SiteStarted(
+        deployment=deployment,
+        site=order.site,
+        stop=order,
+        workloads=prepared.workloads,
+        verb=f"scaled to {prepared.count}" if prepared.count else "started",
+        other_stops=prepared.other_stops,
+        allow_unplaced=allow_unplaced,
+        known_failures={each.slot for each in before.failures},
+        known_rollbacks={each.slot for each in rolled_back},
+    )
+    status = _wait(fleet, prepared, started, timeout)
+    leading = (each for each in deployment.workloads if each.name in prepared.workloads)
+    if order.site == ALL_SITES and any(each.leader for each in leading):
+        return watch.wait_for_revision(fleet, [Election(deployment=deployment)], timeout)
+    return status
 
-    Each poll also fetches the site's newest stop or start order and passes it to ``step``, which
-    can then notice that another command has replaced this one.
+
+def _wait(fleet: Fleet, prepared: PreparedStop, step: OrderStep, timeout: float | None) -> Status:
+    """Wait for one step of an order; return the deployment's status.
+
+    Each poll also fetches the newest version of the order and passes it to ``step``, which can then
+    notice that another command has replaced this one.
     """
 
     def fetch(etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
@@ -176,30 +308,17 @@ def _wait_for_site(
 
 
 def _stored_document(fleet: Fleet, prepared: PreparedStop) -> SiteStop | None:
-    """Return the site's last known stop or start; None if the site was never stopped."""
+    """Return the last known version of the order; None if there has never been one."""
     stored = fleet.ledger.newest(SiteStop).values()
     return next((each for each in stored if each.stream == prepared.document.stream), None)
 
 
-def _wait_for_receipt(
-    fleet: Fleet, start: SiteStop, workloads: frozenset[str], timeout: float | None
-) -> float | None:
-    """Wait until a site's devices have received the order of `edgectl start --site`.
-
-    Returns the seconds of ``timeout`` that remain for the next wait, or None if it is None.
-    """
-    began_at = time.monotonic()
-    received = StartReceived(start=start, workloads=workloads)
-    hub = fleet.hub
-    poller = loop.periodic(lambda: FleetRows(nodes=hub.nodes(), replicas=hub.replicas(start.name)))
-    loop.wait(received, poller, timeout)
-    return timeout and max(min(timeout, 1.0), timeout - round(time.monotonic() - began_at))
-
-
-def _warn_of_offline_standbys(fleet: Fleet, stop: SiteStop) -> None:
-    devices = sites.require_site(fleet.snapshot.nodes(), stop.site)
+def _warn_of_offline_standbys(fleet: Fleet, stop: SiteStop, status: Status) -> None:
+    movable = (e for e in status.replicas if stop.stops(e.slot) and "@" not in e.slot)
+    stopped = {each.site for each in movable} if stop.site == ALL_SITES else {stop.site}
+    devices = (e for e in fleet.snapshot.nodes() if e.site in stopped and e.state != "revoked")
     if names := join_truncated(
-        e.name for e in devices if not (e.reporting or stop.stream in e.held)
+        e.name for e in devices if not (e.reporting or e.held.get(stop.stream, 0) >= stop.version)
     ):
         risk = "could take over before it learns of the stop from the hub or a neighbour"
         fleet.ui.print_message(f"warning: {names} is offline, and {risk}")

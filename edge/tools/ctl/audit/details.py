@@ -53,8 +53,7 @@ def _summarise(document: Document) -> Iterator[str]:  # noqa: C901 - one case fo
             seconds = document.failure_timeout
             yield f"failure timeout {seconds:g}s" if seconds else "automatic failure timeout"
         case documents.SiteStop():
-            yield f"stopped: {join_truncated(document.workloads) or 'nothing'}"
-            yield f"held on revision {document.held_at}" if document.held_at else ""
+            yield document.summary
         case documents.Integration():
             yield "enabled" if document.is_on else "disabled"
 

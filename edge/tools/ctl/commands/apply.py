@@ -22,7 +22,7 @@ from edge.tools.ctl.deploy import submission
 from edge.tools.ctl.deploy.loading import deployed_lookup, local_folders, manifests
 from edge.tools.ctl.deploy.previews import data_warnings
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.tools.ctl.deploy.revisions import overrides
+from edge.tools.ctl.deploy.revisions import overrides, stopped_sites
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.hub import paths
 from edge.tools.ctl.options import (
@@ -159,8 +159,9 @@ def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     """Print the current manifest of deployment NAME."""
     with open_fleet(opts.context) as fleet:
         deployment = fleet.snapshot.require_deployment(name)
+        ordered = stopped_sites.describe_overrides(fleet.ledger.fleet_order(name), deployment)
     for workload in deployment.workloads:
-        if override := overrides.describe_override(workload):
+        if override := ordered.get(workload.name) or overrides.describe_override(workload):
             terminal.print_message(f"note: {workload.name} {override}; the manifest omits that")
     written = map(overrides.without_overrides, deployment.workloads)
     workloads = tuple(map(control_labels.without_leave_data, written))

@@ -189,7 +189,7 @@ def _print_expiry(key: RestrictedKey) -> None:
 def _find_releases(fleet: Fleet, key: RestrictedKey) -> list[CurrentRevision]:
     """Return the revisions that rely on a key. An error must not block a stolen key's removal."""
     try:
-        revisions = tuple(fleet.snapshot.deployments().values())
+        revisions = tuple(fleet.snapshot.documents("deployment/").signed_deployments.values())
         return [fetch_current(fleet, e) for e in revisions if key.key in grants.releasing_keys(e)]
     except EdgeError as error:
         terminal.print_message(f"warning: cannot list the key's releases: {error}")

@@ -10,6 +10,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Deployment, stored_copies
 from edge.model import Workload
 from edge.status import revision_diff
+from edge.tools.ctl.deploy.revisions import stopped_sites
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.options import (
     COMPLETE_NODES,
@@ -17,7 +18,7 @@ from edge.tools.ctl.options import (
     deployment_argument,
     global_options,
 )
-from edge.tools.ctl.output import tables
+from edge.tools.ctl.output import tables, terminal
 from edge.tools.ctl.output.exits import node_not_found
 
 
@@ -53,6 +54,9 @@ def deployment(opts: GlobalOptions, name: str) -> None:
         signers = sorted(fleet.ledger.operators[key].name for key in keys)
         if key := fleet.ledger.releasing_key(signed):
             signers = [key.title]
+        ordered = stopped_sites.describe_overrides(fleet.ledger.fleet_order(name), signed)
+    for workload, override in ordered.items():
+        terminal.print_message(f"note: {workload} {override}; the configuration omits that")
     data = {
         "deployment": stored_copies.without_copy(signed),
         "operators": signers,

@@ -64,6 +64,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None, *, 
         device_actions.await_reconnects(fleet, [target])
         matches = targets.matching_replicas(call_client.candidate_replicas(fleet, name), name)
         deployment = fleet.snapshot.require_deployment(matches[0].deployment)
+        deployment = fleet.ledger.scaled(deployment)
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
         rows = planner.load_state(fleet.snapshot, deployment.name, deployment.workloads)
         own = (row for row in rows.replicas if row.deployment == deployment.name)
@@ -214,7 +215,9 @@ def _move_without_data(
     problem = f"cannot move {slot} to {target}"
     draft = reattach.prepare_reassignment(fleet, slot, target, problem)
     _confirm_and_submit(fleet, draft, is_yes=is_yes)
-    steps = deploy_steps(draft.deployment, allow_unplaced=True, moved_slot=slot)
+    steps = deploy_steps(
+        fleet.ledger.scaled(draft.deployment), allow_unplaced=True, moved_slot=slot
+    )
     steps.append(Reassignment(deployment=draft.deployment, slot=slot, target=target))
     watch.wait_for_revision(fleet, steps, timeout)
 

@@ -7,13 +7,14 @@ from pathlib import Path
 import click
 from msgspec.structs import replace
 
-from edge.documents import Deployment, RestrictedKey
+from edge.documents import Deployment
 from edge.errors import ConfigError, RequestError
 from edge.model import Image, Workload
 from edge.names import deployment_of
 from edge.placement import slot_kinds
 from edge.tools.ctl.build import hub_images, origins
 from edge.tools.ctl.commands.plan import exit_if_changed
+from edge.tools.ctl.deploy.revisions import overrides
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.options import (
     DURATION_PARAM,
@@ -81,7 +82,7 @@ def release(  # noqa: PLR0913 - one parameter for each option
         raise click.UsageError("--upload needs a TAG for the image, such as the commit")
     with open_fleet(opts.context) as fleet:
         current = _fetch_deployment(fleet, deployment_of(name))
-        workloads = _select_workloads(current.newest, name, mount, fleet.restricted_key)
+        workloads = _select_workloads(fleet, current.newest, name, mount)
         lookup = ReleaseImages(fleet)
         images = _new_images(current, _find_images(lookup, current, workloads, tag, uploads), tag)
         if tag is None:
@@ -94,7 +95,7 @@ def release(  # noqa: PLR0913 - one parameter for each option
         if images and not check:
             revision = _submit(fleet, current, lookup, images, note)
         if not check and (images or not current.is_rolled_back):
-            steps = deploy_steps(revision, allow_unplaced=allow_unplaced)
+            steps = deploy_steps(fleet.ledger.scaled(revision), allow_unplaced=allow_unplaced)
             status = watch.wait_for_revision(fleet, steps, timeout)
             replicas = [tables.replica_to_json(row) for row in status.replicas]
     if opts.is_json:
@@ -120,14 +121,16 @@ def _fetch_deployment(fleet: Fleet, name: str) -> CurrentRevision:
 
 
 def _select_workloads(
-    newest: Deployment, target: str, mount: str | None, key: RestrictedKey | None
+    fleet: Fleet, newest: Deployment, target: str, mount: str | None
 ) -> list[Workload]:
     """Return the workloads whose image `edgectl release` is to replace; raise if there are none.
 
     ``target`` is a deployment or a workload. With ``mount``, a path in the container, the result
-    stands for the images mounted there instead. Only those with ``deploy_keys`` count, and a deploy
-    ``key`` must be listed there. ``key`` is None for an operator.
+    stands for the images mounted there instead. Only those with ``deploy_keys`` count, and the
+    deploy key that runs the command must be listed there.
     """
+    key = fleet.restricted_key
+    newest = fleet.ledger.scaled(newest)
     named = owners = targets.matching_workloads(newest, target)
     paths = join_truncated(sorted({path for each in owners for path in each.image_mounts}))
     if mount is not None:
@@ -147,6 +150,7 @@ def _select_workloads(
             problem += f"; for a mounted image ({paths}), pass --mount"
         raise CommandExit(ExitCode.NOT_ALLOWED, f"cannot release {target}: {problem}")
     names = {each.name.partition(":")[0] for each in allowed}
+    names -= set(overrides.stopped_workloads(newest, fleet.ledger.fleet_order(newest.name)))
     if not any(slot_kinds.is_active(each) for each in owners if each.name in names):
         problem = f"cannot release {target}: it is stopped, so no replica could test the image"
         raise ConfigError(f"{problem}; an operator must start it first")

@@ -91,6 +91,7 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
     """
     with open_fleet(opts.context) as fleet:
         newest = fleet.snapshot.require_deployment(name)
+        newest = fleet.ledger.scaled(newest)
         steps: list[RevisionStep] = [Update(deployment=newest)]
         if secret_rotation.services_with_secrets(newest):
             steps.insert(0, Rotation(deployment=newest))
@@ -167,10 +168,10 @@ def roll_back(  # noqa: PLR0913 - one parameter for each option
 ) -> None:
     """Roll NAME back by deploying an earlier revision as a new one.
 
-    The default is the previous revision, not counting those of `edgectl scale`, `stop`, `start`
-    and `move`; scaled and stopped workloads stay so. With --to, the revision is restored exactly.
-    Held sites keep their revision either way. If an earlier undo is still on its way, --now
-    finishes that one. Exit codes are those of `edgectl deploy`.
+    The default is the previous revision, not counting those of `edgectl move`. With --to, that
+    revision is restored. Either way, scaled and stopped workloads stay so, and held sites keep
+    their revision. If an earlier undo is still on its way, --now finishes that one. Exit codes are
+    those of `edgectl deploy`.
     """
     with open_fleet(opts.context) as fleet:
         if is_now and (revision := rollouts.find_unfinished_undo(fleet, name, to)):

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from edge.api.blobs import ImageRow
 from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.documents import Deployment
+from edge.documents import Deployment, SiteStop
 from edge.errors import RequestError
 from edge.tools.ctl.commands import maintenance
 from edge.tools.ctl.commands.shared import listing
@@ -289,10 +289,10 @@ def _select_workload(
 
 
 def _print_stopped(fleet: Fleet, name: str) -> None:
-    """Print the stopped workloads of one deployment or of all, because they have no replicas."""
+    """Print the stopped workloads of one deployment or of all, with the remedy."""
     ledger = fleet.snapshot.documents(f"deployment/{name}")
     for _, deployment in sorted(ledger.deployments.items()):
-        stopped = overrides.stopped_workloads(deployment)
+        stopped = overrides.stopped_workloads(deployment, ledger.fleet_order(deployment.name))
         if stopped and name in {"", deployment.name}:
             advice = f"run `edgectl start {deployment.name}` to resume"
             subject = ", ".join(f"{deployment.name}/{each}" for each in stopped)
@@ -303,7 +303,10 @@ def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[di
     """Return the deployments with the hub's health counts; unverified ones without content."""
     fleet.snapshot.refresh()  # with --watch, this runs after each change
     counts = {row.name: row for row in rows}
-    listed = {n: _deployment_row(e, counts.get(n)) for n, e in fleet.snapshot.deployments().items()}
+    listed = {
+        name: _deployment_row(each, counts.get(name), fleet.ledger.fleet_order(name))
+        for name, each in fleet.snapshot.deployments().items()
+    }
     for name, row in counts.items():
         if unverified := fleet.snapshot.unverified_deployment(name):
             empty = replace(unverified, workloads=())
@@ -311,7 +314,9 @@ def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[di
     return [listed[name] for name in sorted(listed)]
 
 
-def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, Any]:
+def _deployment_row(
+    signed: Deployment, row: DeploymentRow | None, order: SiteStop | None = None
+) -> dict[str, Any]:
     images = (image for workload in signed.workloads for image in workload.program_images)
     return {
         "name": signed.name,
@@ -321,7 +326,7 @@ def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, 
         "healthy": row.healthy if row else 0,
         "replicas": row.expected + row.unplaced if row else 0,
         "images": sorted({f"{image.reference}:{image.tag}".rstrip(":") for image in images}),
-        "stopped": overrides.stopped_workloads(signed),
+        "stopped": overrides.stopped_workloads(signed, order),
         "verified": True,
     }
 

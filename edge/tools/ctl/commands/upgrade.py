@@ -189,6 +189,7 @@ def undo(opts: GlobalOptions, *, timeout: float | None, yes: bool) -> None:
         # UNTIL 0.8.0: the devices return to the release of their installation, as old as 0.6.0.
         ledger = fleet.snapshot.documents("deployment/", "stop/")
         problem = f"cannot undo upgrade {before.target}"
+        plan.check_fleet_orders(ledger, schemas.OLDEST_SCHEMA, problem)
         plan.check_holds(ledger, schemas.OLDEST_SCHEMA, problem)
     _run_action(opts, "abort", is_yes=yes, timeout=timeout)
 

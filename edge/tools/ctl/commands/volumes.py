@@ -310,5 +310,5 @@ def reattach(
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
         arrival = deploy.Reassignment(deployment=signed, slot=volume.slot, target=volume.node)
-        steps = deploy.deploy_steps(signed, moved_slot=volume.slot)
+        steps = deploy.deploy_steps(fleet.ledger.scaled(signed), moved_slot=volume.slot)
         watch.wait_for_revision(fleet, [*steps, arrival], timeout)

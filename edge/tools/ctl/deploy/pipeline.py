@@ -1,6 +1,6 @@
 """Runs the steps of a deploy in order: loading, fitting, planning and previews.
 
-A manifest takes all of them. A command that changes a deployed revision, such as `scale` or
+A manifest takes all of them. A command that changes a deployed revision, such as `move` or
 `rollout undo`, starts at `prepare_deploy`. `edge.tools.ctl.deploy.submission` signs the result.
 """
 
@@ -102,12 +102,20 @@ def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
         problem = f"{request.name}: cannot check for changed secrets while your key is locked"
         fleet.ui.print_message(f"warning: {problem}; run `edgectl key unlock` first")
     draft = replace(draft, changed_secrets=changed or ())
+    if request.ends_fleet_order:
+        is_new = draft.plan.is_new_version
+        order = site_exceptions.ending_order(fleet, draft.deployment, is_new=is_new)
+        draft = replace(draft, ending_order=order)
     plan = manifest_warnings.add_manifest_warnings(fleet, request, draft, notices)
     return replace(draft, plan=plan)
 
 
 def _prepare_manifest(fleet: Fleet, request: DeployRequest) -> tuple[DeployRequest, PreparedDeploy]:
-    """Prepare a fitted request, which keeps its deployed defaults if its file has not changed."""
+    """Prepare a fitted request, which keeps its deployed defaults if its file has not changed.
+
+    A deploy ends `edgectl stop` and `scale`, but `apply` does so only for a changed file.
+    """
+    request = replace(request, ends_fleet_order=True)
     deployed = fleet.snapshot.deployment(request.name)
     kept = changed_defaults.with_deployed_defaults(request, deployed) if deployed else request
     if deployed and equivalence.has_same_workloads(deployed, kept):
@@ -115,6 +123,10 @@ def _prepare_manifest(fleet: Fleet, request: DeployRequest) -> tuple[DeployReque
         is_unchanged = same_rollout_settings(deployed.rollout, draft.deployment.rollout)
         if is_unchanged or kept == request:
             kept = replace(kept, is_file_unchanged=is_unchanged)
+            if is_unchanged and not kept.can_retry:
+                kept = replace(kept, ends_fleet_order=False)
+                if fleet.ledger.fleet_order(kept.name):
+                    planned, draft = _draft_revision(fleet, kept)
             return kept, _check_draft(fleet, kept, planned, draft, is_manifest=True)
     planned, draft = _draft_revision(fleet, request)
     return request, _check_draft(fleet, request, planned, draft, is_manifest=True)
@@ -146,7 +158,7 @@ def _check_draft(
         if any(each.node for each in separations):
             planned, draft = _draft_revision(fleet, refusal.with_leave_data(request, separations))
         draft = _with_warnings(draft, refusal.format_consequences(separations))
-    site_exceptions.check_stops(fleet, draft.running, draft.deployment)
+    site_exceptions.check_stops(draft.stops.values(), draft.running, draft.deployment)
     leader_problem = _leader_edit_problem(fleet, draft) or leader_rules.find_site_problem(
         draft.before, planned.failover.inputs, planned.current_nodes
     )

@@ -114,7 +114,7 @@ def prepare_data_move(fleet: Fleet, unit: Sequence[str], node: str) -> PreparedD
 
 
 def _fetch_progress(fleet: Fleet, slot: str) -> CurrentRevision:
-    newest = fleet.snapshot.deployments()[deployment_of(slot)]
+    newest = fleet.snapshot.require_deployment(deployment_of(slot))
     progress = current_revision.fetch_current(fleet, newest)
     if progress.is_rolled_back:
         basis = f"the new revision is based on revision {progress.effective.version}"

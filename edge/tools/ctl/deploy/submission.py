@@ -9,7 +9,7 @@ from edge.documents import Control, Deployment, Document, Node
 from edge.errors import ConfigError
 from edge.names import NodeName
 from edge.tools.ctl.build import hub_images
-from edge.tools.ctl.deploy.planning import site_exceptions, site_stops
+from edge.tools.ctl.deploy.planning import site_exceptions
 from edge.tools.ctl.deploy.previews import busy_replicas
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.tools.ctl.deploy.revisions import stored_holds, unchanged_waves
@@ -22,6 +22,7 @@ lazy from edge.tools.ctl.build import upload
 lazy from edge.tools.ctl.waiting import (
     deploy,  # imported while the devices are at work
     repository_check,
+    site_stops,
     watch,
 )
 
@@ -100,15 +101,18 @@ def as_continuation(fleet: Fleet, draft: PreparedDeploy, newest: Deployment) -> 
 
 
 def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
-    """Return the documents that a deploy submits; none if there is no new revision.
+    """Return the documents that a deploy submits.
 
-    These are the revision, any `stop --site` orders that must be signed again, and any rollout
-    command that skips waves.
+    These are any stop orders that must be signed again, the revision if it is new, any rollout
+    command that skips waves, and the end of `edgectl stop` and `scale`. That comes last, so that it
+    does not apply to another operator's revision that wins a race.
     """
+    ending = [draft.ending_order] if draft.ending_order else []
     if not draft.plan.is_new_version:
-        return []
+        return [*ending]
     stops = site_exceptions.stop_documents(fleet, draft.before, draft.deployment)
-    return [*stops, *_with_skipped_waves(fleet, draft)]
+    repeated = (stop for stop in stops if all(stop.stream != each.stream for each in ending))
+    return [*repeated, *_with_skipped_waves(fleet, draft), *ending]
 
 
 def _with_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
@@ -146,8 +150,8 @@ def _count_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> int:
     nodes = draft.impact_input.nodes
     changes = (each for each in draft.plan.changes if each.node in nodes)
     placed = [(each.workload, nodes[NodeName(each.node)].site) for each in changes]
-    is_staged = bool(new.fallback and (placed or site_stops.fetch_holds(fleet.snapshot, new.name)))
-    if new.rollout and is_staged and not site_exceptions.has_canaries(fleet, new, placed):
+    is_staged = bool(new.fallback and (placed or any(e.held_at for e in draft.stops.values())))
+    if new.rollout and is_staged and not site_exceptions.has_canaries(new, draft.stops, placed):
         return len(new.rollout.waves) - 1
     if draft.running is None or new.name not in fleet.ledger.deployments:  # new or unverified
         return 0
@@ -186,7 +190,7 @@ def wait_for_deploy(
     ``explained`` has the scheduling problems that the command has already printed.
     """
     steps = deploy.deploy_steps(
-        draft.deployment,
+        fleet.ledger.scaled(draft.deployment),
         allow_unplaced=allow_unplaced,
         is_compose=draft.is_compose,
         is_new=draft.plan.is_new_version,
@@ -194,6 +198,11 @@ def wait_for_deploy(
         explained=explained,
         switched=draft.plan.switched_workloads,
     )
+    if (order := draft.ending_order) and not draft.plan.is_new_version:
+        # The revision alone cannot tell the reports from before and after the deploy apart.
+        names = frozenset(draft.deployment.workloads_by_name)
+        timeout = watch.wait_for_receipt(fleet.hub, order, names, timeout)
+        steps.insert(0, site_stops.OrderEnded(deployment=draft.deployment, stops=draft.stops))
     status = watch.wait_for_revision(fleet, steps, timeout, is_verbose=fleet.is_verbose)
     # A replica that keeps the old value of a changed secret is healthy too.
     denied = {name: draft.secret_changes.denied.get(name, {}) for name in draft.changed_secrets}

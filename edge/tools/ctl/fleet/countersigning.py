@@ -116,10 +116,8 @@ class Review(Struct, frozen=True, kw_only=True):
                 until = tables.format_time(document.until)
                 return f"maintenance of site {document.site}: until {until}"
             case SiteStop():
-                stopped = ", ".join(document.workloads) or "none"
-                held = f"; held on revision {document.held_at}" if document.held_at else ""
-                place = f"{document.name} at site {document.site}"
-                return f"stopped workloads of {place}: {stopped}{held}"
+                place = f"site {document.site}" if document.site else "all sites"
+                return f"order for {document.name} at {place}: {document.summary}"
             case SettingsDocument():
                 return _describe_settings(document)
             case Control():

@@ -286,6 +286,14 @@ class Fleet(Struct, kw_only=True, dict=True):
         known = self.ledger.deployments.values()
         return tuple(each for each in known if scope in {"", each.scope})
 
+    def require_permitted(self, name: str, problem: str) -> None:
+        """Raise, beginning with ``problem``, unless this operator may change a deployment."""
+        if all(each.name != name for each in self.permitted_deployments()):
+            advice = "ask an operator who may deploy it"
+            raise TrustError(
+                "out-of-scope", f"{problem}: it is outside your permission scope; {advice}"
+            )
+
     def build_deployment_tombstone(self, name: str) -> Tombstone:
         """Return the deletion record that, once signed, deletes a deployment."""
         stream = f"deployment/{name}"

@@ -12,7 +12,7 @@ from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
 from edge.documents import Deployment
-from edge.documents.operator_signed import ALL_WORKLOADS
+from edge.documents.operator_signed import ALL_SITES, ALL_WORKLOADS
 from edge.health import FleetRows, Kind, Problem, leaders
 from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
@@ -162,6 +162,7 @@ def summarise(
             StoppedSite(deployment=name, site=site, workloads=stop.workloads)
             for name, stops in rows.ledger.stops.items()
             for site, stop in stops.items()
+            if site != ALL_SITES
         ),
         leaders=tuple(map(read_leadership, leaders.site_groups(rows))),
         next_steps=_next_steps(problems),
@@ -321,10 +322,11 @@ def _deployment(
     for problem in problems:
         if state := STATE_BY_KIND.get(problem.kind):
             return Item(name=name, state=state, ok=False, detail=problem.summary)
-    if signed and is_stopped(signed):
-        return Item(name=name, state="stopped", ok=True)
     stopped = {row.slot for row in replicas if row.wanted and conditions.is_stopped(row)}
     wanted = {row.slot for row in replicas if row.wanted or not row.node} - stopped
+    is_idle = stopped and not (wanted or problems) and ALL_SITES in rows.ledger.stops.get(name, {})
+    if is_idle or (signed and is_stopped(signed)):
+        return Item(name=name, state="stopped", ok=True)
     healthy = wanted - {row.slot for each in problems for row in each.replicas if row.wanted}
     unready = {row.slot for row in replicas if conditions.find(row, conditions.NOT_READY)} & wanted
     healthy -= unready

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from edge.api.deployments import Status
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.documents.operator_signed import ALL_SITES
 from edge.names import site_and_number
 from edge.tools.ctl.output.exits import not_found
 from edge.util.text_utils import closest_match
@@ -26,6 +27,11 @@ def require_site(nodes: Collection[NodeRow], site: str) -> list[NodeRow]:
     if problem := unknown_site_problem(nodes, site):
         raise not_found(problem)
     return [each for each in nodes if each.site == site and each.state != "revoked"]
+
+
+def describe_place(site: str) -> str:
+    """Return the words that follow a verb such as "stopped"; none for `ALL_SITES`."""
+    return "" if site == ALL_SITES else f" at site {site}"
 
 
 def replicas_at(rows: Iterable[ReplicaRow], site: str) -> tuple[ReplicaRow, ...]:

@@ -7,7 +7,7 @@ Documents are verified as on a device, after the trusted keys were updated. Reje
 skipped with a warning. Rows are unsigned.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Protocol
 
 from msgspec import Struct, field
@@ -67,6 +67,15 @@ class SnapshotSource(Protocol):
     def now(self) -> float: ...
 
     def verify_and_store_trusted_keys(self, newer: tuple[bytes, ...]) -> None: ...
+
+
+def _with_stop_orders(prefixes: Iterable[str]) -> Iterator[str]:
+    """Add the orders of `edgectl stop` and `scale`, which change what deployments run."""
+    for prefix in prefixes:
+        yield prefix
+        kind, _, name = prefix.partition("/")
+        if kind == "deployment":
+            yield f"stop/{name}"
 
 
 class Snapshot:
@@ -157,7 +166,7 @@ class Snapshot:
         self.trusted_keys()
         loaded = self._problems_by_prefix
         problems: list[str] = []
-        for prefix in prefixes:
+        for prefix in _with_stop_orders(prefixes):
             if not prefix.startswith(tuple(loaded)):
                 loaded[prefix] = self.fetch(prefix)
             problems += loaded.get(prefix, ())
@@ -175,12 +184,15 @@ class Snapshot:
         return self.documents(*DEVICE_DOCUMENT_PREFIXES, f"secret/{prefix}")
 
     def deployments(self) -> Mapping[str, Deployment]:
-        """Return the newest verified revision of each deployment."""
+        """Return the newest verified revision of each deployment, with the counts of `scale`.
+
+        A new revision must be built from `deployment` or `require_deployment` instead.
+        """
         return self.documents("deployment/").deployments
 
     def deployment(self, name: str) -> Deployment | None:
-        """Return a deployment's newest verified revision, without fetching all deployments."""
-        return self.documents(f"deployment/{name}").deployments.get(name)
+        """Return a deployment's newest verified revision as signed, without fetching all others."""
+        return self.documents(f"deployment/{name}").signed_deployments.get(name)
 
     def require_deployment(self, name: str) -> Deployment:
         """Return a deployment's newest revision; raise if there is none, or it is unverified."""
@@ -195,7 +207,7 @@ class Snapshot:
     def require_unchanged(self, newest: Deployment, problem: str) -> None:
         """Refresh; raise, beginning with ``problem``, if another revision was signed meanwhile."""
         self.refresh()
-        if self.deployments().get(newest.name) != newest:
+        if self.documents("deployment/").signed_deployments.get(newest.name) != newest:
             why = "someone changed it meanwhile; run the command again"
             raise CommandExit(ExitCode.OVERTAKEN, f"{problem}: {why}")
 
@@ -211,7 +223,7 @@ class Snapshot:
 
     def newest_revision(self, name: str) -> Deployment | None:
         """Return the revision that a deploy replaces, which may be an `unverified_deployment`."""
-        return self.unverified_deployment(name) or self.ledger.deployments.get(name)
+        return self.unverified_deployment(name) or self.ledger.signed_deployments.get(name)
 
     def fetch_enrolment(self, node: str) -> None:
         """Fetch the enrolment of a device, which may have joined while the command was running."""

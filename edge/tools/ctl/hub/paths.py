@@ -7,8 +7,8 @@ NODES_PATH = "/v1/nodes?limit=1000"
 
 def deploy_prefetch_paths(trust_version: int) -> tuple[str, ...]:
     """Return the hub API paths that `edgectl deploy` and `edgectl plan` fetch in advance."""
-    documents = signed_documents_api_path("deployment/")
-    return documents, trusted_keys_api_path(trust_version), NODES_PATH, replicas_path()
+    documents = map(signed_documents_api_path, ("deployment/", "stop/"))
+    return *documents, trusted_keys_api_path(trust_version), NODES_PATH, replicas_path()
 
 
 def remote_command_prefetch_paths(name: str) -> tuple[str, ...]:

@@ -110,7 +110,8 @@ def _unit(
     if conditions.find(row, conditions.RECOVERY, "restore"):
         reason = without_advice(reason)  # the site may only have lost its uplink
     unverified = conditions.unverified_code(row) if row.revision == version else ""
-    is_stopped = conditions.is_stopped(row)
+    # A stop of an earlier revision may end with this one.
+    is_stopped = conditions.is_stopped(row) and row.revision == version
     awaits_window = conditions.delay_code(row) == conditions.WINDOW_HOLD
     return RolloutReplicaView(
         slot=row.slot,
@@ -124,7 +125,7 @@ def _unit(
         proved=is_up or is_stopped,
         unverified=conditions.UNVERIFIED_STOPPED if is_stopped else unverified,
         waits_for=conditions.WINDOW_HOLD if awaits_window else "",
-        bad=is_failing or (is_rolled_back and not is_stopped),
+        bad=is_failing or (is_rolled_back and not conditions.is_stopped(row)),
         reason=units.format_reason_with_restarts(reason, row.restarts) if not is_up else "",
         log=failure.log if failure else None,
     )

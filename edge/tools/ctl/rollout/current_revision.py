@@ -83,14 +83,15 @@ def fetch_all_running(
 
     The second has only deployments with an unfinished rollout. This is for status output, so the
     newest revision is used instead of one that cannot be loaded. ``rollouts`` are the rollout
-    states that the caller has fetched already.
+    states that the caller has fetched already. The replica counts are those of `edgectl scale`.
     """
     effective = dict(fleet.ledger.deployments)
     previous = {}
     fetched = {each.name: each for each in rollouts}
     for name, newest in tuple(effective.items()):
         with suppress(RequestError, TrustError):
-            effective[name], *older = fetch_running(fleet, newest, replicas, fetched.get(name))
+            running = fetch_running(fleet, newest, replicas, fetched.get(name))
+            effective[name], *older = map(fleet.ledger.scaled, running)
             if older:
                 previous[name] = older[0]
     return effective, previous

@@ -181,6 +181,24 @@ def check_staged_releases(deployments: Iterable[Deployment], offered: Iterable[R
         raise ConfigError(f"cannot install {older[0]}: {problem}; {advice}")
 
 
+def check_fleet_orders(ledger: Ledger, schema: int, problem: str) -> None:
+    """Raise `ConfigError` if a release with this schema would ignore `edgectl stop` or `scale`.
+
+    UNTIL 0.8.0: release 0.6.0 cannot read the order for all sites.
+    """
+    names = sorted(
+        name
+        for name, newest in ledger.deployments.items()
+        if (order := ledger.fleet_order(name)) and not order.is_empty
+        if order.applies_to(newest.version) and 0 < schema < schemas.required_schema(order)[0]
+    )
+    if names:
+        cause = (
+            f"the older release would ignore `edgectl stop` or `scale` of {join_truncated(names)}"
+        )
+        raise ConfigError(f"{problem}: {cause}; first deploy again, which ends both")
+
+
 class RebootInput(Struct, frozen=True, kw_only=True):
     """What the interruptions depend on."""
 

@@ -67,6 +67,10 @@ class UpgradeSession:
         for release in usable:
             plan.check_holds(ledger, release.schema, f"cannot install {release.version}")
         plan.check_staged_releases(self.fleet.snapshot.deployments().values(), usable)
+        for each in usable:
+            plan.check_fleet_orders(
+                self.fleet.ledger, each.schema, f"cannot install {each.version}"
+            )
         groups = [plan.devices_to_change(each, self.nodes) for each in usable]
         is_new = orders.needs_signature(usable, self.before, self.progress, sum(map(len, groups)))
         is_new |= bool(self.progress.target) and not self.trusted  # devices refuse that upgrade

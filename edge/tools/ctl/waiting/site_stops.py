@@ -1,18 +1,19 @@
-"""The rules for the success of `edgectl stop --site` and `start --site`."""
+"""The rules for the success of `edgectl stop`, `start` and `scale`."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.documents import SiteStop, schemas
+from edge.documents.operator_signed import ALL_SITES, is_stopped_at
 from edge.model import conditions
-from edge.names import matches_site
+from edge.names import matches_site, parts_of, site_and_number
 from edge.runs import dependencies
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.output.exits import ExitCode
-from edge.tools.ctl.rollout import all_at_once
+from edge.tools.ctl.rollout import all_at_once, drain_status
 from edge.tools.ctl.waiting.deploy import DeploymentRows, RevisionStep
 from edge.tools.ctl.waiting.moves import FleetRows
 from edge.tools.ctl.waiting.operation import Operation, Progress
@@ -21,18 +22,25 @@ from edge.util.text_utils import join_truncated
 RUNNING_STATES = frozenset({"starting", "running", "stopping"})
 
 
-class _SiteStep(RevisionStep, kw_only=True):
+def covered_replicas(rows: Iterable[ReplicaRow], site: str) -> tuple[ReplicaRow, ...]:
+    """Return the replicas at a site, or all of them for `ALL_SITES`."""
+    return tuple(rows) if site == ALL_SITES else sites.replicas_at(rows, site)
+
+
+class OrderStep(RevisionStep, kw_only=True):
+    """One thing that must hold for a signed order of `edgectl stop`, `start` or `scale`."""
+
     site: str
     workloads: Collection[str]
-    """The workloads that the command stops or starts."""
+    """The workloads that the command changes."""
     stop: SiteStop
-    """The site's newest stop or start, which may be that of a later command."""
+    """The site's newest order, which may be that of a later command."""
 
     def _superseded(self, cause: str) -> Progress:
         return Progress("superseded", f"cannot finish {self.subject}: {cause} meanwhile")
 
     def _end(self, replicas: list[ReplicaRow], verb: str) -> Progress:
-        """Return the final result of a stop or start at a site.
+        """Return the final result of a stop or start.
 
         That is success, unless one of the replicas is on an offline device and so cannot be
         confirmed. The command then fails with the exit code of a timeout. ``verb`` is the word to
@@ -42,7 +50,11 @@ class _SiteStep(RevisionStep, kw_only=True):
             problem = f"cannot confirm that {join_truncated(offline)} {verb}: the device is offline"
             effect = f"{self.subject} is accepted, and applies when it reconnects"
             return Progress("failed", f"{problem}; {effect}", exit_code=ExitCode.TIMED_OUT)
-        return Progress("done", f"{self._target}: {verb} at site {self.site}")
+        return Progress("done", f"{self._target}: {verb}{self._place}")
+
+    @property
+    def _place(self) -> str:
+        return sites.describe_place(self.site)
 
     @property
     def _target(self) -> str:
@@ -50,6 +62,8 @@ class _SiteStep(RevisionStep, kw_only=True):
         name = self.deployment.name
         workloads = self.deployment.workloads
         local = {e.name for e in workloads if e.every and matches_site(e.sites, self.site)}
+        if self.site == ALL_SITES:
+            local = set(self.deployment.workloads_by_name)
         if not self.workloads or local.issubset(self.workloads):
             return name
         return join_truncated(f"{name}/{each}" for each in sorted(self.workloads))
@@ -74,16 +88,18 @@ def _describe_rollbacks(replicas: list[ReplicaRow]) -> dict[str, str]:
     }
 
 
-class SiteStopped(_SiteStep, kw_only=True):
-    """Waits until a site's devices have the stop order, and run none of the stopped replicas.
+class SiteStopped(OrderStep, kw_only=True):
+    """Waits until the devices have the stop order, and run none of the stopped replicas.
 
     That includes the replicas that only an earlier revision has, as in an unfinished rename.
     """
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        if self.stop.until:
+            return self._superseded_by(self.stop.until)
         if started := sorted(each for each in self.workloads if not self.stop.includes(each)):
             return self._superseded(f"{join_truncated(started)} was started")
-        local = sites.replicas_at(rows.status.replicas, self.site)
+        local = covered_replicas(rows.status.replicas, self.site)
         replicas = [each for each in local if each.node and self.stop.stops(each.slot)]
         online = filter(_is_reported, replicas)
         if pending := [
@@ -94,11 +110,11 @@ class SiteStopped(_SiteStep, kw_only=True):
 
     @property
     def subject(self) -> str:
-        return f"the stop of {self._target} at site {self.site}"
+        return f"the stop of {self._target}{self._place}"
 
 
 class StartReceived(Operation[FleetRows], kw_only=True):
-    """Waits until a site's devices have received the order of `edgectl start --site`.
+    """Waits until the devices have received an order that starts or scales their replicas.
 
     Before that, a replica that is reported as running proves nothing. Its device may have carried
     out the earlier stop since its last report.
@@ -114,7 +130,7 @@ class StartReceived(Operation[FleetRows], kw_only=True):
         behind = {row.name for row in able if row.held.get(start.stream, 0) < start.version}
         unconfirmed = {
             row.node
-            for row in sites.replicas_at(rows.replicas, start.site)
+            for row in covered_replicas(rows.replicas, start.site)
             if row.deployment == start.name and row.workload in self.workloads
             if row.state != "unknown" and not conditions.is_stopped(row)
         }
@@ -124,12 +140,59 @@ class StartReceived(Operation[FleetRows], kw_only=True):
 
     @property
     def subject(self) -> str:
-        return f"the start of {self.start.name} at site {self.start.site}"
+        return f"the start of {self.start.name}{sites.describe_place(self.start.site)}"
 
 
-class SiteStarted(_SiteStep, kw_only=True):
-    """Waits until all replicas of these workloads at a site are healthy again."""
+class OrderEnded(RevisionStep, kw_only=True):
+    """Waits until the online devices have undone `edgectl stop` and `scale` for a deploy."""
 
+    stops: Mapping[str, SiteStop]
+    """The orders that stay in force, by site."""
+
+    def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        online = [row for row in rows.status.replicas if row.node and row.state != "unknown"]
+        stopped = (row for row in online if conditions.is_stopped(row))
+        pending = [e for e in stopped if not is_stopped_at(self.stops, e.site, e.slot, e.revision)]
+        pending = [row for row in pending if row.revision == self.deployment.version]
+        pending += [row for row in online if not row.wanted]
+        return _still_waiting(pending) if pending else Progress("done")
+
+
+class SurplusRemoved(OrderStep, kw_only=True):
+    """Waits until no device runs more replicas of a workload than `edgectl scale` has set."""
+
+    count: int
+    counts: Mapping[str, int]
+    """The counts of the order that the command has signed."""
+
+    def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        if self.stop.until:
+            return self._superseded_by(self.stop.until)
+        if any(self.stop.counts.get(each) != self.counts.get(each) for each in self.workloads):
+            return self._superseded(f"{self._target} was scaled")
+        own = (row for row in rows.status.replicas if row.workload in self.workloads)
+        surplus = [row for row in own if _replica_number(row.slot) > self.count]
+        if not drain_status.is_fully_deleted(surplus):
+            return Progress("running", lines=drain_status.format_replicas(surplus))
+        return self._end(surplus, "stopped") if surplus else Progress("done")
+
+    @property
+    def subject(self) -> str:
+        return f"the scaling of {self._target}"
+
+
+def _replica_number(slot: str) -> int:
+    """Return a replica's number, in the fleet or at its site."""
+    _, separator, suffix = parts_of(slot)
+    return int(suffix) if separator == "." else site_and_number(slot)[1]
+
+
+class SiteStarted(OrderStep, kw_only=True):
+    """Waits until all replicas of these workloads are healthy, at one site or at all."""
+
+    verb: str = "started"
+    other_stops: Mapping[str, SiteStop] = {}
+    """The deployment's orders for other sites, or for all. Their replicas are not awaited."""
     allow_unplaced: bool = False
     known_failures: Collection[str] = ()
     """The replicas in which the newest revision had failed before the start."""
@@ -144,15 +207,19 @@ class SiteStarted(_SiteStep, kw_only=True):
         return self._check_replicas(rows)
 
     def _check_replicas(self, rows: DeploymentRows) -> Progress:
-        local = sites.replicas_at(rows.status.replicas, self.site)
-        replicas = [each for each in local if each.workload in self.workloads]
-        see = f"see `edgectl ps {self.deployment.name} --site {self.site}`"
+        replicas = [
+            row
+            for row in covered_replicas(rows.status.replicas, self.site)
+            if row.workload in self.workloads and not self._stays_stopped(row)
+        ]
+        option = "" if self.site == ALL_SITES else f" --site {self.site}"
+        see = f"see `edgectl ps {self.deployment.name}{option}`"
         if failures := self._new_failures(rows.status, replicas):
-            problem = f"revision {rows.status.version} failed at site {self.site}"
+            problem = f"revision {rows.status.version} failed{self._place}"
             return Progress("failed", f"{problem}, which may roll back: {failures}; {see}")
         rollbacks = _describe_rollbacks(replicas)
         if new := [text for slot, text in rollbacks.items() if slot not in self.known_rollbacks]:
-            return Progress("failed", f"site {self.site} rolled back: {join_truncated(new)}; {see}")
+            return Progress("failed", f"rolled back{self._place}: {join_truncated(new)}; {see}")
         online = [each for each in replicas if each.node and each.state != "unknown"]
         started = [each for each in online if not conditions.is_stopped(each)]
         if failed := [
@@ -164,10 +231,24 @@ class SiteStarted(_SiteStep, kw_only=True):
         pending += [each for each in replicas if not each.node and each.slot not in unplaced]
         if pending:
             return _still_waiting(pending)
-        if (missing := [e.replica for e in replicas if not e.node]) and not self.allow_unplaced:
-            return Progress("failed", f"cannot schedule {join_truncated(missing)}; {see}")
+        missing = [each.replica for each in replicas if not each.node]
+        if self.site == ALL_SITES:
+            unmatched = (each.workload for each in rows.status.unplaced if not each.slot)
+            missing += [each for each in unmatched if each in self.workloads]
+        if missing and not self.allow_unplaced:
+            advice = f"{see}, and fix the cause or pass --allow-unplaced"
+            return Progress("failed", f"cannot schedule {join_truncated(missing)}; {advice}")
         warnings = [f"warning: {each}" for each in rollbacks.values()]
-        return replace(self._end(replicas, "started"), notices=warnings)
+        offline = [each for each in replicas if each.state == "unknown"]
+        if self.site == ALL_SITES and offline and online:
+            names = join_truncated(sorted({each.node for each in offline}))
+            warnings.append(f"  offline devices will follow on reconnecting: {names}")
+            replicas = online
+        return replace(self._end(replicas, self.verb), notices=warnings)
+
+    def _stays_stopped(self, row: ReplicaRow) -> bool:
+        site = row.site or site_and_number(row.slot)[0]
+        return is_stopped_at(self.other_stops, site, row.slot, row.revision or row.wanted)
 
     def _new_failures(self, status: Status, replicas: list[ReplicaRow]) -> str:
         """Describe the failures of these replicas that were not yet known when the start began.
@@ -192,7 +273,7 @@ class SiteStarted(_SiteStep, kw_only=True):
 
     @property
     def subject(self) -> str:
-        return f"the start of {self._target} at site {self.site}"
+        return f"the start of {self._target}{self._place}"
 
     @property
     def default_timeout(self) -> float:

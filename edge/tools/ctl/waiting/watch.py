@@ -1,9 +1,10 @@
 """Supplies the operations on deployments and replicas with the hub's rows, and draws rollouts."""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from edge.api.deployments import Status
+from edge.documents import SiteStop
 from edge.errors import RequestError
 from edge.status.rollout_status import describe_switches
 from edge.tools.ctl.fleet import sites
@@ -21,6 +22,7 @@ from edge.tools.ctl.waiting.moves import FleetRows
 from edge.tools.ctl.waiting.operation import Operation, Progress, Steps
 lazy from edge.tools.ctl.volumes import failed_update
 lazy from edge.tools.ctl.waiting import data_report
+lazy from edge.tools.ctl.waiting.site_stops import StartReceived
 
 OPENING_HINT = (
     "note: this wait can take hours; --timeout limits it, and the rollout continues without edgectl"
@@ -174,6 +176,20 @@ class _RevisionWatch:
             nodes = failed_update.expecting_points(self._hub.nodes())
             for line in failed_update.lag_warnings(self.deployment, nodes):
                 self._notify(line)
+
+
+def wait_for_receipt(
+    hub: HubClient, order: SiteStop, workloads: Collection[str], timeout: float | None
+) -> float | None:
+    """Wait until the devices of these workloads have an order that starts or scales them.
+
+    Returns the seconds of ``timeout`` that remain for the next wait, or None if it is None.
+    """
+    began_at = time.monotonic()
+    received = StartReceived(start=order, workloads=workloads)
+    poller = loop.periodic(lambda: FleetRows(nodes=hub.nodes(), replicas=hub.replicas(order.name)))
+    loop.wait(received, poller, timeout)
+    return timeout and max(min(timeout, 1.0), timeout - round(time.monotonic() - began_at))
 
 
 def wait_for_deletion(hub: HubClient, name: str, version: int, timeout: float) -> None:

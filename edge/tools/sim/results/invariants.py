@@ -23,6 +23,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import combinations
 
+from msgspec.structs import replace
+
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of
@@ -95,6 +97,21 @@ def find_split_groups(
 def _is_strict_member(slot: str, revision: Deployment) -> bool:
     strict = (each for each in revision.workloads if each.failover == "strict")
     return revision.together and any(slot_kinds.workload_has_replica(e, slot) for e in strict)
+
+
+def with_highest_counts(
+    signed: SignedRevisions, counts: Mapping[tuple[str, str], int]
+) -> SignedRevisions:
+    """Return the revisions with every replica that `edgectl scale` has allowed at some time."""
+
+    def widen(revision: Deployment) -> Deployment:
+        workloads = (
+            replace(each, replicas=max(each.replicas, counts.get((revision.name, each.name), 0)))
+            for each in revision.workloads
+        )
+        return replace(revision, workloads=tuple(workloads))
+
+    return {key: widen(each) for key, each in signed.items()} if counts else signed
 
 
 def find_unauthorised_runs(

@@ -83,7 +83,7 @@ def check_invariants(simulation: Simulation) -> list[str]:
 def check_safety(simulation: Simulation) -> list[str]:
     """Return the violations of the invariants that hold even before the fleet has settled."""
     runs = simulation.container_runs
-    signed = simulation.monitor.signed
+    signed = invariants.with_highest_counts(simulation.monitor.signed, simulation.monitor.counts)
     sites = {name: node.spec.site for name, node in simulation.nodes.items()}
     problems = [str(each) for each in invariants.find_split_brain(runs, simulation.kernel.now)]
     problems += invariants.find_split_groups(runs, signed, simulation.kernel.now)

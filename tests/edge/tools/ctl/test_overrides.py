@@ -34,13 +34,14 @@ def test_start_restores_what_was_stopped_even_twice(settings):
     assert overrides.start_workload(stopped) == workload
 
 
-@given(st.integers(0, 3), st.lists(st.integers(0, 4)))
+@given(st.integers(0, 3), st.lists(st.integers(1, 4)))
 def test_any_scaling_remembers_the_manifest_and_the_last_count(first, counts):
     workload = original = a.workload(replicas=first)
     for count in counts:
         workload = overrides.scale_workload(workload, count)
         assert workload.replicas == count
-    last = next((each for each in reversed(counts) if each), first)
+    last = counts[-1] if counts else first
+    workload = overrides.stop_workload(workload)
     assert overrides.start_workload(workload).replicas == last
     assert overrides.without_overrides(workload) == original
     assert replacement.can_keep_container(original, workload)

@@ -95,6 +95,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the manifest's images replace released ones."""
     sets_holds: bool = False
     """Whether `workloads` has the holds to sign; otherwise those in force replace its own."""
+    ends_fleet_order: bool = False
+    """Whether the revision is exempt from `edgectl stop` and `scale`, as that of a deploy is."""
     is_forced: bool = False
     """Whether to sign a new revision even if the newest one is identical."""
     based_on: Deployment | None = None

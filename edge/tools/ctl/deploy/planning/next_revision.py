@@ -146,7 +146,8 @@ def _with_waves(
         return _with_hosts(fleet, resolved, candidates)
 
     with_all = resolve(devices)
-    canaries = site_exceptions.choose_canaries(fleet, deployment, devices)
+    stops = site_exceptions.current_stops(fleet, request, deployment)
+    canaries = site_exceptions.choose_canaries(deployment, stops, devices)
     if with_all.rollout is None or len(canaries) in {0, len(devices)}:
         return with_all  # without any canary, a rollout command skips to the last wave
     before = fleet.snapshot.deployment(deployment.name)

@@ -99,7 +99,8 @@ def _schedule(
     running = _running_revision(before, older, rows)
     # An unfinished rollout still runs the workloads that it removes, and an undo keeps them there.
     deployed = [*others, *reversed(replaced), running] if running else others
-    placed = _predict_placement(deployment, deployed, views, rows)
+    scaled = deployment if request.ends_fleet_order else fleet.ledger.scaled(deployment)
+    placed = _predict_placement(scaled, deployed, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
     draft = job_runs.keep_finished_jobs(fleet, request, deployment, running, older)
 
@@ -170,7 +171,7 @@ def _other_running_revisions(fleet: Fleet, name: str, rows: FleetStatus) -> Iter
         if (newest.name, newest.fallback) in assigned:
             with suppress(RequestError, TrustError):
                 effective = current_revision.fetch_current(fleet, newest).effective
-        yield effective
+        yield fleet.ledger.scaled(effective)
 
 
 def _running_revision(

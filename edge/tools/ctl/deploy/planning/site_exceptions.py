@@ -6,6 +6,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from edge.documents import Deployment, SiteStop
+from edge.documents.operator_signed import ALL_SITES
 from edge.errors import ConfigError, RequestError, TrustError
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.deploy.planning import site_stops
@@ -65,25 +66,48 @@ def _revision_in_force(fleet: Fleet, newest: Deployment) -> Deployment:
     return newest
 
 
-def current_stops(fleet: Fleet, name: str) -> dict[str, SiteStop]:
-    """Return a deployment's stop orders by site, except those from before a deletion."""
-    newest = fleet.snapshot.newest_revision(name)
-    if newest is None:
+def current_stops(
+    fleet: Fleet, request: DeployRequest, revision: Deployment
+) -> dict[str, SiteStop]:
+    """Return the stop orders that will apply to a revision, by site.
+
+    Those from before a deletion do not, because the revision ends them.
+    """
+    if fleet.snapshot.newest_revision(revision.name) is None:
         return {}
-    return site_stops.fetch_stops(fleet.snapshot, name)
+    return {
+        site: stop
+        for site, stop in site_stops.fetch_stops(fleet.snapshot, revision.name).items()
+        if (stop.workloads or stop.held_at) and stop.applies_to(revision.version)
+        if site != ALL_SITES or not request.ends_fleet_order
+    }
+
+
+def ending_order(fleet: Fleet, revision: Deployment, *, is_new: bool) -> SiteStop | None:
+    """Return the order with which a deploy ends `edgectl stop` and `scale`, if it needs one.
+
+    With a new revision, it goes on applying to the earlier ones. A stopped replica then starts
+    only when the rollout updates it, and stops again in a rollback.
+    """
+    before = site_stops.fetch_stops(fleet.snapshot, revision.name).get(ALL_SITES)
+    if before is None or not before.applies_to(revision.version):
+        return None
+    if is_new and site_stops.is_verified(fleet.snapshot, before):
+        repeated = site_stops.next_stop(fleet, revision, ALL_SITES, before)
+        return replace(repeated, until=revision.version)
+    return site_stops.next_stop(fleet, revision, ALL_SITES)
 
 
 def choose_canaries(
-    fleet: Fleet, revision: Deployment, devices: Sequence[RolloutDevice]
+    revision: Deployment, stops: Mapping[str, SiteStop], devices: Sequence[RolloutDevice]
 ) -> list[RolloutDevice]:
     """Return the devices that may be canaries: those at sites that are neither held nor stopped.
 
     If every site is held or stopped, return the devices that still run a workload which is itself
     neither held nor stopped.
     """
-    stops = current_stops(fleet, revision.name)
     exempt = {*revision.held_sites, *stops}
-    unaffected = [each for each in devices if each.site not in exempt]
+    unaffected = [] if ALL_SITES in stops else [e for e in devices if e.site not in exempt]
     return unaffected or [
         each
         for each in devices
@@ -91,36 +115,37 @@ def choose_canaries(
     ]
 
 
-def has_canaries(fleet: Fleet, revision: Deployment, placed: Iterable[tuple[str, str]]) -> bool:
+def has_canaries(
+    revision: Deployment, stops: Mapping[str, SiteStop], placed: Iterable[tuple[str, str]]
+) -> bool:
     """Return whether any replica can test a revision, because it is neither held nor stopped.
 
     ``placed`` has the workload name and the site of each replica.
     """
-    stops = current_stops(fleet, revision.name)
     return any(_can_test(revision, name, site, stops) for name, site in placed)
 
 
 def _can_test(revision: Deployment, name: str, site: str, stops: Mapping[str, SiteStop]) -> bool:
     workload = revision.workloads_by_name[name]
     is_stopped = bool(workload.every) and site in stops and stops[site].includes(name)
+    is_stopped |= ALL_SITES in stops and stops[ALL_SITES].includes(name)
     is_held = site in stops and stops[site].held_at > 0
     return not (is_stopped or is_held or workload.held_program(site))
 
 
-def check_stops(fleet: Fleet, before: Deployment | None, after: Deployment) -> None:
-    """Raise if a new revision conflicts with a site's `edgectl stop --site`."""
-    for site, stop in current_stops(fleet, after.name).items():
-        if not stop.held_at and (
-            problem := stopped_sites.revision_problem(before or after, after, stop)
-        ):
-            advice = f"run `edgectl start {after.name} --site {site}` first"
+def check_stops(stops: Iterable[SiteStop], before: Deployment | None, after: Deployment) -> None:
+    """Raise if a new revision conflicts with an `edgectl stop` that stays in force."""
+    for stop in (each for each in stops if not each.held_at):
+        if problem := stopped_sites.revision_problem(before or after, after, stop):
+            option = "" if stop.site == ALL_SITES else f" --site {stop.site}"
+            advice = f"run `edgectl start {after.name}{option}` first"
             raise ConfigError(f"cannot deploy {after.name}: {problem}; {advice}")
 
 
 def stop_documents(
     fleet: Fleet, before: Deployment | None, after: Deployment
 ) -> Iterator[SiteStop]:
-    """Yield the `stop --site` orders that must be submitted with the new revision ``after``.
+    """Yield the stop orders that must be submitted with the new revision ``after``.
 
     If a deleted deployment is created again, these orders end its old stops. If the deployment's
     scope changes, they repeat the current stops under the new scope. Otherwise there are none.
@@ -135,11 +160,11 @@ def stop_documents(
             yield site_stops.next_stop(fleet, after, site, stop)
 
 
-def describe_exceptions(fleet: Fleet, revision: Deployment) -> Iterator[str]:
+def describe_exceptions(revision: Deployment, stops: Mapping[str, SiteStop]) -> Iterator[str]:
     """Yield the notes that name a revision's held sites and its stopped sites."""
-    stops = current_stops(fleet, revision.name).values()
-    holds = revision.held_sites | {each.site: each.held_at for each in stops if each.held_at}
+    holds = revision.held_sites | {site: e.held_at for site, e in stops.items() if e.held_at}
     if names := join_truncated(f"{site} (revision {number})" for site, number in holds.items()):
         yield f"held sites are not updated: {names}"
-    if names := join_truncated(map(stopped_sites.describe_stop, (e for e in stops if e.workloads))):
+    at_sites = (each for each in stops.values() if each.site != ALL_SITES and each.workloads)
+    if names := join_truncated(map(stopped_sites.describe_stop, at_sites)):
         yield f"stopped sites stay stopped: {names}"

@@ -1,4 +1,4 @@
-"""Fetches the documents of `edgectl stop --site`, and builds their next versions."""
+"""Fetches the documents of `edgectl stop` and `scale`, and builds their next versions."""
 
 from msgspec.structs import replace
 
@@ -10,7 +10,7 @@ from edge.tools.ctl.fleet.snapshot import Snapshot
 
 
 def fetch_stops(snapshot: Snapshot, name: str) -> dict[str, SiteStop]:
-    """Return a deployment's stop orders by site.
+    """Return a deployment's orders by site, including that for `ALL_SITES`.
 
     Those whose signer was removed or has expired are included, because devices still obey them.
     """
@@ -23,7 +23,7 @@ def fetch_stops(snapshot: Snapshot, name: str) -> dict[str, SiteStop]:
         for each in (*ledger.newest(SiteStop).values(), *unverified)
         if isinstance(each, SiteStop) and each.name == name
     }
-    return {site: stop for site, stop in sorted(newest.items()) if stop.workloads or stop.held_at}
+    return {site: stop for site, stop in sorted(newest.items()) if not stop.is_empty}
 
 
 def fetch_holds(snapshot: Snapshot, name: str) -> dict[str, int]:

@@ -50,7 +50,6 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     sealed = planned.secret_changes
     impact_input = _impact_input(fleet, request, planned)
     data_input = replace(impact_input, before=planned.running)
-
     older = impact_input.older_workloads
     plan = make_deploy_plan(before, deployment, planned.placement, planned.current_nodes, older)
     plan = mark_kept_containers(plan, before, deployment, older, impact_input.nodes)
@@ -60,6 +59,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input)
     staged_rows = rows.replicas if plan.is_new_version and deployment.fallback else ()
+    stops = site_exceptions.current_stops(fleet, request, deployment)
     unset = targets.describe_missing(sealed.missing)
     plan = replace(
         plan,
@@ -77,7 +77,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         call_notes=(
             *plan.call_notes,
             *(each.problem for each in planned.site_conflicts),
-            *site_exceptions.describe_exceptions(fleet, deployment),
+            *site_exceptions.describe_exceptions(deployment, stops),
             *_repeated_job_notes(planned),
         ),
     )
@@ -101,6 +101,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         voters=planned.failover.documents,
         is_compose=request.is_compose,
         has_failed=planned.has_failed,
+        stops=stops,
         uploader=request.uploader,
     )
 

@@ -20,7 +20,13 @@ from edge.tools.ctl.deploy.previews import (
 )
 from edge.tools.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.tools.ctl.deploy.revisions import overrides, rule_canaries, site_checks, unverified
+from edge.tools.ctl.deploy.revisions import (
+    overrides,
+    rule_canaries,
+    site_checks,
+    stopped_sites,
+    unverified,
+)
 from edge.tools.ctl.fleet import device_rows
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.secrets import job_warnings, scope_change
@@ -50,6 +56,7 @@ def _warnings(
     yield from scope_change.describe(fleet, draft.deployment, rows.replicas)
     yield from (each.text for each in notices if each.kind == "plan-warning")
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
+    yield from _ended_override_warnings(fleet, draft)
     yield from _unasked_busy_probes(draft)
     against_running = replace(draft.impact_input, before=draft.running)
     yield from typos.find_likely_typos(against_running)
@@ -107,6 +114,18 @@ def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> Depl
         unplaced=plan.unplaced + distinct,
         unplaced_summary=plan.unplaced_summary + distinct,
     )
+
+
+def _ended_override_warnings(fleet: Fleet, draft: PreparedDeploy) -> Iterator[str]:
+    """Yield a warning for each `edgectl stop` and `scale` that the deploy ends."""
+    if not (draft.ending_order and draft.before):
+        return
+    order = fleet.ledger.fleet_order(draft.before.name)
+    new = draft.deployment.workloads_by_name
+    for name, override in stopped_sites.describe_overrides(order, draft.before).items():
+        if name in new:
+            restored = overrides.describe_replicas(new[name])
+            yield f"{name} {override}; deploying restores the file's value ({restored})"
 
 
 def _unasked_busy_probes(draft: PreparedDeploy) -> Iterator[str]:

@@ -1,8 +1,10 @@
 """The result of all steps of a deploy."""
 
+from collections.abc import Mapping
+
 import msgspec
 
-from edge.documents import Control, Deployment, Voters
+from edge.documents import Control, Deployment, SiteStop, Voters
 from edge.tools.ctl.deploy.previews.impact import ImpactInput
 from edge.tools.ctl.deploy.previews.plan import DeployPlan
 from edge.tools.ctl.secrets.distribution import SecretChanges
@@ -36,5 +38,9 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the revision is only a hold or a stop, and takes over an unfinished rollout."""
     inherited_control: Control | None = None
     """The operator's last command for that rollout."""
+    stops: Mapping[str, SiteStop] = {}
+    """The orders of `edgectl stop` that apply to the revision, by site."""
+    ending_order: SiteStop | None = None
+    """The unsigned order with which the deploy ends `edgectl stop` and `scale`."""
     uploader: LazyImageUploader | None = None
     """Provides the manifest's images that the hub must store."""

@@ -1,14 +1,14 @@
-"""Replica overrides: what `edgectl scale`, `stop` and `start` change in a workload.
+"""Reads the stops and replica counts that are recorded in a revision, as up to release 0.6.0.
 
-The signed revision itself records the settings that an override replaced. So any operator can
-undo it, even after the hub has pruned the older revisions. See `edge.model.control_labels`.
+The revision has the settings that such an override replaced (`edge.model.control_labels`). Today,
+`edgectl stop` and `scale` sign an order instead (`edge.documents.SiteStop`).
 """
 
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from edge.documents import Deployment
+from edge.documents import Deployment, SiteStop
 from edge.model import Workload, control_labels
 from edge.model.control_labels import SCALED_LABEL, STOPPED_LABEL, ReplicaSettings
 from edge.placement import slot_kinds
@@ -25,13 +25,21 @@ def is_stopped(workload: Workload) -> bool:
     )
 
 
-def stopped_workloads(deployment: Deployment) -> list[str]:
-    """Return the names of the workloads that a command has stopped."""
-    return [each.name for each in deployment.workloads if is_stopped(each)]
+def stopped_workloads(deployment: Deployment, order: SiteStop | None = None) -> list[str]:
+    """Return the workloads that are stopped in a revision, or by the order for all sites."""
+    ordered = order if order and order.applies_to(deployment.version) else None
+    return [
+        each.name
+        for each in deployment.workloads
+        if is_stopped(each) or (ordered and ordered.includes(each.name))
+    ]
 
 
 def stop_workload(workload: Workload) -> Workload:
-    """Return the workload without replicas; an inactive workload is returned unchanged."""
+    """Return the workload without replicas; an inactive workload is returned unchanged.
+
+    UNTIL 0.8.0: `edgectl stop` signs this for release 0.6.0. Later, only an undo copies a stop.
+    """
     if not is_active(workload):
         return workload
     # The label in `every` also limits the operator's scope and the recipients of secrets.
@@ -58,9 +66,7 @@ def as_started(revision: Deployment) -> Deployment:
 
 
 def scale_workload(workload: Workload, count: int) -> Workload:
-    """Return the workload with a fixed number of replicas, in all or per site; 0 stops it."""
-    if count == 0:
-        return stop_workload(workload)
+    """Return the workload with a fixed number of replicas, in all or per site."""
     original = without_overrides(workload)
     if original.every:
         count = slot_kinds.encode_count_per_site(count)

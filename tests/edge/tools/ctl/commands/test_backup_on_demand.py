@@ -171,6 +171,7 @@ def test_an_unchanged_revision_tests_a_new_login(site, monkeypatch, secret, is_t
         running=site.revision,
         is_compose=True,
         changed_secrets=(),
+        ending_order=None,
         plan=SimpleNamespace(is_new_version=False, switched_workloads=frozenset()),
         secret_changes=SecretChanges(documents=[a.secret(f"shop/{secret}", DEVICES["n1"])]),
     )

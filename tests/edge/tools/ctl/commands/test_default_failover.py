@@ -11,7 +11,7 @@ from edge.errors import ImageError
 from edge.model import VolumeStatus
 from edge.tools.ctl.deploy.fitting import changed_defaults
 from edge.tools.ctl.output.exits import ExitCode
-from tests.support import builders, deploying_site
+from tests.support import builders, deploying_site, scripted_site
 from tests.support.scripted_site import DEVICES
 
 pytestmark = pytest.mark.slow
@@ -234,9 +234,11 @@ def test_removing_a_written_mode_is_a_change(site):
     assert modes(site) == ["none"]
 
 
-def test_a_command_can_still_change_a_revision_whose_mode_a_file_may_not_have(site):
+def test_a_command_can_still_change_a_revision_whose_mode_a_file_may_not_have(site, monkeypatch):
     sign_as_released(site, shop(DATA + AVAILABLE))
-    site.run("stop shop --yes --timeout 1s")
+    assert site.run("scale shop 1 --yes") == 0
+    scripted_site.sign_stops_as_revisions(monkeypatch)
+    assert site.run("stop shop --yes") == 0
     assert site.revision.version == 2
 
 

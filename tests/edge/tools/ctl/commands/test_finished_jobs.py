@@ -18,6 +18,7 @@ JOB = builders.workload("load", run=Run())
 @pytest.fixture
 def shop(site, monkeypatch):
     monkeypatch.setattr(watch, "wait_for_revision", lambda fleet, *_, **__: status(fleet))
+    scripted_site.skip_order_waits(monkeypatch)
     site.deploy(WEB, JOB)
     return site
 
@@ -31,8 +32,9 @@ def first_counted_run(site):
     return control_labels.first_counted_run(job, site.revision.version)
 
 
-def test_no_command_repeats_the_job(shop):
-    commands = ("move shop/web --to n2", "scale shop/web 2", "stop shop/web", "stop shop")
+def test_no_command_repeats_the_job(shop, monkeypatch):
+    scripted_site.sign_stops_as_revisions(monkeypatch)
+    commands = ("move shop/web --to n2", "stop shop/web", "stop shop")
     for revision, command in enumerate((*commands, "start shop"), start=2):
         assert shop.run(command) == 0
         assert (shop.revision.version, first_counted_run(shop)) == (revision, 1)
@@ -40,7 +42,7 @@ def test_no_command_repeats_the_job(shop):
 
 def test_a_repeated_command_signs_nothing(shop):
     assert shop.run("scale shop/web 2") == shop.run("scale shop/web 2") == 0
-    assert shop.revision.version == 2
+    assert (shop.revision.version, shop.ledger.fleet_order("shop").version) == (1, 1)
 
 
 def test_a_start_finds_the_run_from_before_an_unlabelled_stop(shop):
@@ -53,15 +55,16 @@ def test_a_start_finds_the_run_from_before_an_unlabelled_stop(shop):
 def test_an_undo_runs_the_job_of_the_other_program(shop):
     changed = builders.workload("web", command=("new",))
     assert not shop.hub.submit(builders.deployment("shop", 2, workloads=(changed, JOB)))
-    assert shop.run("scale shop/web 2") == 0
+    assert shop.run("move shop/web --to n2") == 0
     assert first_counted_run(shop) == 2
     assert shop.run("rollout undo shop") == 0
     assert shop.revision.workloads_by_name["web"].command == WEB.command
     assert first_counted_run(shop) == 4
 
 
-@pytest.mark.parametrize("command", ["scale shop/web 2", "stop shop/web", "move shop/web --to n2"])
-def test_a_script_must_confirm_that_an_older_device_repeats_the_job(shop, command):
+@pytest.mark.parametrize("command", ["stop shop/web", "move shop/web --to n2"])
+def test_a_script_must_confirm_that_an_older_device_repeats_the_job(shop, command, monkeypatch):
+    scripted_site.sign_stops_as_revisions(monkeypatch)
     shop.features.remove("counted-runs")
     shop.report("n1", "shop/web.1", "shop/load.1")
     assert shop.run(command) == 1
@@ -69,7 +72,8 @@ def test_a_script_must_confirm_that_an_older_device_repeats_the_job(shop, comman
     assert shop.run(f"{command} --yes") == 0
 
 
-def test_stopping_the_whole_deployment_needs_no_confirmation(shop):
+def test_stopping_the_whole_deployment_needs_no_confirmation(shop, monkeypatch):
+    scripted_site.sign_stops_as_revisions(monkeypatch)
     shop.features.remove("counted-runs")
     shop.report("n1", "shop/web.1", "shop/load.1")
     assert shop.run("stop shop") == 0

@@ -3,18 +3,18 @@
 import json
 import re
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
+from edge.api.deployments import Status
 from edge.errors import ImageError
 from edge.model import VolumeStatus
 from edge.tools.ctl.fleet import prefetch
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.release.image_lookup import ReleaseImages
 from edge.tools.ctl.waiting import watch
-from tests.support import deploying_site
+from tests.support import deploying_site, scripted_site
 from tests.support.scripted_site import DB
 
 pytestmark = pytest.mark.slow
@@ -28,7 +28,8 @@ ON_N2 = 'require = { at = "two" }\n'
 @pytest.fixture
 def site(bare_site, monkeypatch):
     """Return a site whose commands return as soon as they have signed."""
-    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: SimpleNamespace(replicas=()))
+    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: Status(name="shop", version=0))
+    scripted_site.skip_order_waits(monkeypatch)
     monkeypatch.setattr(watch, "wait_for_deletion", lambda *_: None)
     monkeypatch.setattr(prefetch, "prefetch_deploy_requests", lambda _: None)  # once per process
     assert bare_site.run("node approve n2") == 0
@@ -190,14 +191,34 @@ def test_an_undo_does_not_unmount_a_volume(site):
 
 
 @pytest.mark.parametrize("command", ["start shop", "scale shop 1"])
-def test_a_start_does_not_follow_labels_that_changed_meanwhile(site, command):
+def test_a_start_does_not_follow_labels_that_changed_meanwhile(site, command, monkeypatch):
     start_database(site, f'{DATA}require = {{ disk = "ssd" }}\n')
-    for line in ("stop shop", "node label n2 disk=ssd", "node label n1 disk-"):
-        assert site.run(line) == 0
+    with monkeypatch.context() as old_device:
+        scripted_site.sign_stops_as_revisions(old_device)
+        assert site.run("stop shop") == 0
+    for line in ("node label n2 disk=ssd", "node label n1 disk-"):
         site.report("n1", volumes=(stored(),))
+        assert site.run(line) == 0
     assert_refused(site, site.run(f"{command} --yes"), 2)
     assert site.run(f"{command} --leave-data") == 0
     assert devices(site) == {DB: "n2"}
+
+
+def test_a_label_does_not_evict_a_stopped_replica(site):
+    start_database(site, f'{DATA}require = {{ disk = "ssd" }}\n')
+    assert site.run("stop shop") == site.run("node label n2 disk=ssd") == 0
+    assert_refused(site, site.run("node label n1 disk- --yes"))
+
+
+def test_a_scale_does_not_follow_labels_that_changed_meanwhile(site):
+    start_database(site, f'{DATA}require = {{ disk = "ssd" }}\n')
+    assert deploy(site, f'{DATA}require = {{ disk = "ssd" }}\nreplicas = 0\n') == 0
+    for line in ("node label n2 disk=ssd", "node label n1 disk-"):
+        site.report("n1", volumes=(stored(),))
+        assert site.run(line) == 0
+    assert_refused(site, site.run("scale shop 1 --yes"), 2)
+    assert site.run("scale shop 1 --leave-data") == 0
+    assert (devices(site), site.revision.version) == ({DB: "n2"}, 2)
 
 
 def test_a_start_waits_for_a_cordoned_device(site):
@@ -370,7 +391,8 @@ def test_scale_multiplies_what_is_no_single_writer(site, settings):
     assert site.run("scale shop/db 3 --yes") == 0
 
 
-def test_a_start_on_a_cordoned_device_names_the_remedy_that_keeps_the_data(site):
+def test_a_start_on_a_cordoned_device_names_the_remedy_that_keeps_the_data(site, monkeypatch):
+    scripted_site.sign_stops_as_revisions(monkeypatch)
     start_database(site)
     assert site.run("node cordon n1") == site.run("stop shop") == 0
     site.report("n1", volumes=(stored(),))

@@ -304,7 +304,8 @@ def without_long_polls(monkeypatch):
 
 
 @pytest.mark.usefixtures("without_long_polls")
-def test_scale_has_its_timeout_for_the_removal_and_again_for_the_start(site):
+def test_scale_has_its_timeout_for_the_removal_and_again_for_the_start(site, monkeypatch):
+    monkeypatch.setattr(watch, "wait_for_receipt", lambda *arguments: arguments[-1])
     site.deploy(db(volumes=(), replicas=2))
     site.report("n1", DB, "shop/db.2")
     idle = [lambda: None] * 3

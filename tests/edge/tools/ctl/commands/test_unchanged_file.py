@@ -1,15 +1,15 @@
 """A file that has not changed since release 0.6.0 keeps its defaults, even in a new revision."""
 
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from edge import manifest
+from edge.api.deployments import Status
 from edge.model import control_labels
 from edge.tools.ctl.fleet import prefetch
 from edge.tools.ctl.waiting import watch
-from tests.support import builders, deploying_site
+from tests.support import builders, deploying_site, scripted_site
 
 pytestmark = pytest.mark.slow
 bare_site = deploying_site.site
@@ -26,7 +26,8 @@ SETTINGS = {
 @pytest.fixture
 def site(bare_site, monkeypatch):
     """Return a site whose commands return as soon as they have signed."""
-    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: SimpleNamespace(replicas=()))
+    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: Status(name="shop", version=0))
+    scripted_site.skip_order_waits(monkeypatch)
     monkeypatch.setattr(prefetch, "prefetch_deploy_requests", lambda _: None)  # once per process
     assert bare_site.run("node revoke n3 --yes") == 0
     Path("fleet").mkdir()
@@ -44,7 +45,15 @@ def sign_as_released(site, settings, edit=lambda workload: workload):
 
 
 @pytest.mark.parametrize("case", SETTINGS)
-def test_apply_ends_a_stop_and_changes_nothing_else(site, case):
+def test_apply_keeps_a_stop_and_signs_nothing(site, case):
+    sign_as_released(site, SETTINGS[case])
+    assert site.run("stop shop --yes") == site.run("apply fleet") == 0
+    assert (site.revision.version, site.ledger.fleet_order("shop").version) == (1, 1)
+
+
+@pytest.mark.parametrize("case", SETTINGS)
+def test_apply_ends_a_stop_in_a_revision_and_changes_nothing_else(site, case, monkeypatch):
+    scripted_site.sign_stops_as_revisions(monkeypatch)
     workloads = sign_as_released(site, SETTINGS[case])
     assert site.run("stop shop --yes") == 0
     assert site.run("apply fleet") == 0

@@ -234,6 +234,23 @@ def test_undo_signs_the_previous_release_as_a_new_upgrade(operator):
     assert (operator.signed.target, operator.signed.releases) == (3, first)
 
 
+@pytest.mark.parametrize("earlier", [b"", b"first"], ids=["installed", "upgraded"])
+@pytest.mark.parametrize("content", [{"workloads": ("*",)}, {"replicas": {"web": 2}}])
+def test_undo_to_release_0_6_waits_for_the_end_of_a_stop_or_scale(operator, earlier, content):
+    if earlier:
+        assert operator.start(earlier, **{"Tutti-Schema": "14"}) == 7
+        operator.finish("n1")
+        operator.finish("n2")
+    operator.complete(b"second")
+    signed = operator.signed
+    order = builders.site_stop(**{"site": "", "workloads": (), **content})
+    assert not operator.hub.submit(builders.deployment())
+    assert not operator.hub.submit(order)
+    assert (operator.run("upgrade", "undo", "--timeout", "1ms"), operator.signed) == (1, signed)
+    assert not operator.hub.submit(builders.site_stop(2, site="", workloads=()))
+    assert operator.run("upgrade", "undo", "--timeout", "1ms") == 7
+
+
 def test_undo_of_the_first_upgrade_aborts_and_names_a_device_that_cannot_go_back(operator):
     operator.complete(b"first")
     assert operator.run("upgrade", "undo", "--timeout", "1ms") == 7

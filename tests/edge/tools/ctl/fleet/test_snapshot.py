@@ -65,7 +65,7 @@ def test_each_part_is_requested_once(fleet):
     for _ in range(2):
         assert fleet.snapshot.deployments() == {"web": fleet.snapshot.require_deployment("web")}
         assert fleet.snapshot.nodes() == ()
-    assert fleet.hub.requests == ["trust", "deployment/", "nodes"]
+    assert fleet.hub.requests == ["trust", "deployment/", "stop/", "nodes"]
 
 
 def test_a_device_with_a_new_operators_token_is_found(fleet):

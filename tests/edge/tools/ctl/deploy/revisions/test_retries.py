@@ -56,9 +56,7 @@ def test_same_content_is_signed_again_only_to_retry(rollout, state, can_retry, e
     )
     fleet.local_operator = SimpleNamespace(scope=Scope())
     fleet.requested_scope = None
-    fleet.snapshot = SimpleNamespace(
-        deployments=dict, unverified_deployment=lambda _: None, newest_revision=lambda _: WEB
-    )
+    fleet.snapshot = snapshot_with(WEB, ledger)
     request = DeployRequest(
         name="web", workloads=WEB.workloads, apply_rollout=lambda e, *_: e, can_retry=can_retry
     )
@@ -69,15 +67,24 @@ def test_same_content_is_signed_again_only_to_retry(rollout, state, can_retry, e
     assert (chosen.version, has_failed) == expected
 
 
+def snapshot_with(newest, ledger):
+    return SimpleNamespace(
+        deployments=dict,
+        documents=lambda _: ledger,
+        rejected={},
+        unverified_deployment=lambda _: None,
+        newest_revision=lambda _: newest,
+    )
+
+
 def choose(before, after, rollout):
+    ledger = a.ledger_of([a.signed(a.trusted()), a.signed(before)])
     fleet = SimpleNamespace(
         hub=SimpleNamespace(get_rollout_status=lambda _: (rollout, "")),
-        ledger=a.ledger_of([a.signed(a.trusted()), a.signed(before)]),
+        ledger=ledger,
         local_operator=SimpleNamespace(scope=Scope()),
         requested_scope=None,
-        snapshot=SimpleNamespace(
-            deployments=dict, unverified_deployment=lambda _: None, newest_revision=lambda _: before
-        ),
+        snapshot=snapshot_with(before, ledger),
     )
     request = DeployRequest(
         name="web", workloads=after.workloads, apply_rollout=lambda e, *_: e, can_retry=True
