@@ -61,7 +61,7 @@ def advance_rollouts(
         switching = {
             key: snapshot.sites[key[1]] for key in switch_gate.switching_sites(result.gate)
         }
-        fleet = replace(fleet, switching=switching, site_waits=result.waits)
+        fleet = replace(fleet, sites=snapshot.sites, switching=switching, site_waits=result.waits)
         places = schedule.desired.places
         states = manager.advance_all_rollouts(specs, result.records, fleet, places, now)
         records = manager.to_rollout_records(states)
@@ -113,10 +113,36 @@ def _with_site_revisions(
     return replace(targets, deployments=revisions, rolling=rolling)
 
 
+def _with_reverted_sites(
+    state: HubState, snapshot: SchedulingSnapshot, rollouts: AdvancedRollouts, now: float
+) -> tuple[SchedulingSnapshot, AdvancedRollouts]:
+    """Schedule the sites of a failed switch from the rollback target (`failed_switches`).
+
+    A single site is scheduled as if it were held. After a joint switch, the whole fleet goes back.
+    """
+    reverted = {
+        (name, site): each.spec.previous
+        for name, each in rollouts.states.items()
+        if each.spec.previous and not each.is_rollback
+        for site in each.step.memory.reverted_sites
+    }
+    if not reverted:
+        return snapshot, rollouts
+    joint = {name: each for (name, site), each in reverted.items() if site == ANY_SITE}
+    held = {key: each for key, each in reverted.items() if key[0] not in joint}
+    snapshot = replace(snapshot, held={**held, **snapshot.held})
+    states = {name: each for name, each in rollouts.states.items() if name not in joint}
+    specs = {name: each.spec for name, each in states.items()}
+    deployments = {**state.ledger.deployments, **joint}
+    targets = manager.deployments_to_schedule(deployments, specs, rollouts.records)
+    return snapshot, replace(_prospect(state, snapshot, targets, now), states=states)
+
+
 def switch_sites(
     state: HubState, snapshot: SchedulingSnapshot, rollouts: AdvancedRollouts, now: float
 ) -> tuple[Switches, Schedule]:
     """Begin the layout switches that are due, and schedule each other site from its revision."""
+    snapshot, rollouts = _with_reverted_sites(state, snapshot, rollouts, now)
     gate = rollouts.gate
     turns = site_switches.find_turns(switch_gate.switching_sites(gate), rollouts.states, now)
     newest = {name: each.version for name, each in state.ledger.deployments.items()}

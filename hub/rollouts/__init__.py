@@ -14,6 +14,7 @@ a device, belong in `edge.rollout`. Start reading at `manager.advance_all_rollou
 - `delays`: which replicas wait for their site's window, or for a busy application.
 - `lagging_sites`: how a site that has missed revisions catches up, and rolls back.
 - `site_switches`: which sites' turn it is to switch their layout.
+- `failed_switches`: which sites switch back, although the rollout only pauses.
 - `failures`: whether a failure counts against the new revision.
 - `workload_canaries`, `moved_canaries`: which further replicas act as canaries.
 - `empty_waves`: which replica moves into a wave that has lost its own.

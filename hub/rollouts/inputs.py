@@ -69,6 +69,7 @@ class FleetSnapshot(Struct, frozen=True, kw_only=True, dict=True):
     presence_known_at: float = 0.0
     """When a restarted hub will know which devices are online."""
     unplaced: tuple[Unplaced, ...] = ()
+    sites: Mapping[str, Site] = field(default_factory=dict)
     switching: Mapping[moves.SiteKey, Site] = field(default_factory=dict)
     """The sites that must switch their layout to get a deployment's scheduled revision."""
     site_waits: Mapping[moves.SiteKey, SiteWait] = field(default_factory=dict)

@@ -5,7 +5,8 @@ the revisions that it runs itself. It accepts a switch in these cases:
 
 - At a held site, only to the revision of the hold.
 - To a newer revision, if the rollout has reached any device of the site, and the window is open.
-- To an older one, if the newest revision has failed or was aborted.
+- To an older one, if the newest revision has failed or was aborted. If the rollout only pauses,
+  it must have failed at this site, unless all sites switch together.
 - If a neighbour has accepted it, because the barrier would otherwise keep the whole site down.
 
 Only a hold returns it to a revision that is too old for data which a default rollout has migrated.
@@ -96,11 +97,15 @@ def _is_allowed(
     if target.name in gates.held:
         return target.version == gates.held[target.name]
     newest = ledger.deployments[target.name]
+    names = [each.name for each in ledger.plan_members]
     if target.version < own.version:
-        return target.version >= newest.fallback > 0 and gates.has_revision_failed(newest)
+        results = gates.proofs.results_for_revision(newest.name, newest.version)
+        is_joint = layouts.spans_sites(own, target)
+        has_site_failed = any(each.bad and (is_joint or each.node in names) for each in results)
+        has_failed = has_site_failed or gates.has_revision_failed(newest)
+        return target.version >= newest.fallback > 0 and has_failed
     if target.version < newest.version or target.version == own.version:
         return True
-    names = [each.name for each in ledger.plan_members]
     if layouts.spans_sites(own, target) and target.rollout:  # the first wave switches all sites
         return not gates.is_aborted(target)
     is_running = not change.is_one_sided

@@ -4,7 +4,6 @@ from itertools import permutations
 
 import pytest
 
-from edge.placement import layouts
 from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim import network
 from edge.tools.sim.device import runtime
@@ -33,15 +32,9 @@ def db_device(world: Simulation) -> str:
 
 
 def fail_update(world: Simulation, old: dict, new: dict, **settings: object) -> str:
-    """Deploy a workload and an update that crashes; return the replica's device.
-
-    A paused rollout is aborted if it has switched the site, because no device switches back alone.
-    """
+    """Deploy a workload and an update that crashes; return the replica's device."""
     assert deploy(world, {"api": SERVICE, "db": old}) == ExitCode.OK
     assert deploy(world.run_for(15), {"api": SERVICE, "db": new | CRASH}, **settings) != ExitCode.OK
-    has_switched = layouts.needs_switch(*(world.monitor.signed["shop", each] for each in (1, 2)))
-    if has_switched and settings["rollout"].get("on_failure") == "pause":
-        assert run(world, "rollout abort shop --yes") == ExitCode.OK
     return db_device(world.run_for(30))
 
 

@@ -20,6 +20,7 @@ from edge.model import Workload, control_labels
 from edge.names import deployment_of, parts_of, site_and_number
 from edge.tools.sim import fleet
 from edge.tools.sim.device.runtime import FAULT_VARIABLE, ContainerRun
+from edge.tools.sim.event_loop import TraceEntry
 from edge.tools.sim.network import BROKER, HUB
 from edge.tools.sim.simulation import Simulation
 from edge.util.units import DAY, HOUR, MINUTE
@@ -190,13 +191,16 @@ class Facts:
         texts = tuple(f"{subject} {each}" for each in ("is rolling back", "failed,", "was aborted"))
         return next((e.at for e in self.simulation.trace.lines if e.text.startswith(texts)), inf)
 
+    def failures(self, revision: Deployment) -> list[TraceEntry]:
+        """Return the events with which devices have declared a revision failed."""
+        events = (each for each in self.simulation.trace.lines if each.kind == "bad")
+        own = (each for each in events if deployment_of(each.slot) == revision.name)
+        return [each for each in own if re.match(rf"revision {revision.version}\b", each.text)]
+
     def has_failed(self, revision: Deployment) -> bool:
         """Return whether a revision was aborted, or has failed on at least one device."""
-        events = (each for each in self.simulation.trace.lines if each.kind == "bad")
-        own = (each.text for each in events if deployment_of(each.slot) == revision.name)
-        is_bad_somewhere = any(re.match(rf"revision {revision.version}\b", each) for each in own)
         is_aborted = "abort" in self.controls[revision.name, revision.version]
-        return is_bad_somewhere or is_aborted or self.is_rolled_back(revision)
+        return bool(self.failures(revision)) or is_aborted or self.is_rolled_back(revision)
 
     def runs(self, deployment: str) -> list[ContainerRun]:
         return [e for e in self.simulation.container_runs if deployment_of(e.slot) == deployment]

@@ -87,7 +87,7 @@ def _breaks_order(
     if running.node == started.node:
         return True
     # A device that has missed the switch goes on with the layout that its site has left.
-    may_be_left = new.version < old.version or facts.rolled_back_at(new) <= at
+    may_be_left = new.version < old.version or _left_at(facts, new, started.node) <= at
     has_missed_switch = may_be_left and may_outlast_switch(facts, started, old, at)
     return not (has_missed_switch or may_outlast_switch(facts, running, new, at))
 
@@ -131,9 +131,23 @@ def _has_rollback(facts: Facts, left: Deployment, run: ContainerRun) -> bool:
     """Return whether the hub has rolled back this revision, or a later one past it."""
     later = (each for each in facts.history(left.name) if each.version >= left.version)
     return any(
-        each.fallback < left.version and facts.rolled_back_at(each) <= run.began_at
+        each.fallback < left.version and _left_at(facts, each, run.node) <= run.began_at
         for each in later
     )
+
+
+def _left_at(facts: Facts, revision: Deployment, device: str) -> float:
+    """Return from when a device's site may go back from a revision, or infinity.
+
+    In a rollout that pauses, that needs a failure at a site that has switched together with it.
+    """
+    rolled_back_at = facts.rolled_back_at(revision)
+    fallback = facts.fallback(revision)
+    if not (fallback and revision.rollout and revision.rollout.on_failure == "pause"):
+        return rolled_back_at
+    devices = facts.devices if switches_all_sites(fallback, revision) else facts.site_of(device)
+    failures = (each.at for each in facts.failures(revision) if each.node in devices)
+    return min(rolled_back_at, next(failures, inf))
 
 
 def _have_other_layouts(one: Deployment, other: Deployment) -> bool:

@@ -1,0 +1,47 @@
+"""Returns a site to the rollback target when its layout switch has failed and paused the rollout.
+
+No device can switch back alone. The rollout treats the site's replicas like ones that their devices
+have rolled back, so it continues without them after `edgectl rollout resume`.
+"""
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from edge.placement import layouts
+from hub.placement.moves import ANY_SITE
+from hub.placement.site_revisions import Site
+from hub.rollouts.inputs import RolloutSpec
+from hub.rollouts.models import RolloutProgress, RolloutReplica, RolloutScope
+
+
+def record_sites(
+    spec: RolloutSpec, scope: RolloutScope, memory: RolloutProgress, sites: Mapping[str, Site]
+) -> RolloutProgress:
+    """Add the sites that must switch back, because the rollout has paused for their failure."""
+    old = spec.previous
+    if old is None or not memory.accused or spec.rollout.on_failure != "pause":
+        return memory
+    failed = {unit.site for unit in scope.units if unit.slot in memory.accused} - spec.holds.keys()
+    reverted = {
+        ANY_SITE if layouts.spans_sites(old, spec.newest) else site
+        for site in failed
+        if layouts.needs_switch(old, spec.newest, is_single_device=len(sites[site].devices) <= 1)
+    }
+    return replace(memory, reverted_sites=tuple(sorted(reverted.union(memory.reverted_sites))))
+
+
+def mark_replicas(
+    scope: RolloutScope, memory: RolloutProgress
+) -> tuple[RolloutScope, RolloutProgress]:
+    """Mark the replicas of the reverted sites as failed, without pausing the rollout again."""
+    sites = set(memory.reverted_sites)
+    slots = {e.slot for e in scope.units if e.is_switching_site and sites & {e.site, ANY_SITE}}
+    units = (_as_reverted(e, scope.fallback) if e.slot in slots else e for e in scope.units)
+    harmless = tuple(sorted(slots.union(memory.harmless)))
+    return replace(scope, units=tuple(units)), replace(memory, harmless=harmless)
+
+
+def _as_reverted(unit: RolloutReplica, fallback: int) -> RolloutReplica:
+    reason = unit.reason if unit.bad else f"site {unit.site} switched back to revision {fallback}"
+    return replace(unit, bad=True, proved=False, running=unit.running or fallback, reason=reason)

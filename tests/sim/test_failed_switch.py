@@ -1,0 +1,88 @@
+"""With ``on_failure = "pause"``, only the sites of a failed layout switch go back."""
+
+import pytest
+
+from edge.tools.ctl.output.exits import ExitCode
+from edge.tools.sim.results import runner
+from edge.tools.sim.simulation import Simulation
+from tests.sim import commands
+from tests.sim.commands import deploy, run
+from tests.sim.sites import BY_SITE, QUICK, app, builds, phase, sites
+
+world = commands.world
+__all__ = ["world"]
+pytestmark = pytest.mark.long
+PAUSE = {"on_failure": "pause"}
+STRICT = {"failover": "strict"}
+
+
+def deploy_per_site(world: Simulation, name: str, build: int, fault_at_b: str = "") -> int:
+    values = {"fault": "", "site": {"b": {"fault": fault_at_b}}}
+    rollout = BY_SITE | PAUSE | {"waves": ["site=a", "site=b", "100%"]}
+    return deploy(world, {name: app(build, "@{fault}") | STRICT}, rollout=rollout, values=values)
+
+
+def deploy_numbered(world: Simulation, name: str, build: int, fault_at_b: str = "") -> int:
+    workload = app(build, "@{fault}") | STRICT | {"replicas": 2}
+    del workload["every"]
+    values = {"fault": "", "site": {"b": {"fault": fault_at_b}}}
+    return deploy(world, {name: workload}, rollout=QUICK | PAUSE, values=values)
+
+
+def assert_stays(world: Simulation, expected: dict[str, str]) -> None:
+    """Check each site's build, and that nothing starts any more, even after the hub's restart."""
+    assert builds(world.run_for(30)) == expected
+    starts = len(world.container_runs)
+    world.hub.restart()
+    assert builds(world.run_for(120)) == expected
+    assert len(world.container_runs) == starts
+    assert not runner.check_safety(world)
+
+
+@sites(a=2, b=3, c=2)
+@pytest.mark.parametrize(
+    ("command", "end", "expected"),
+    [("resume", "done", "212"), ("abort --yes", "aborted", "111"), ("", "done", "333")],
+    ids=["resume", "abort", "correction"],
+)
+def test_only_the_failed_site_switches_back(world, command, end, expected) -> None:
+    assert deploy_per_site(world, "db", 1) == ExitCode.OK
+    assert deploy_per_site(world, "store", 2, "crash") != ExitCode.OK
+    assert_stays(world, {"a": "2", "b": "1", "c": "1"})
+    assert phase(world) == "paused"
+
+    if command:
+        assert run(world, f"rollout {command} shop") == ExitCode.OK
+    else:
+        assert deploy_per_site(world, "store", 3) == ExitCode.OK
+    assert_stays(world, dict(zip("abc", expected, strict=True)))
+    assert phase(world) == end
+
+
+@sites(a=1, b=1)
+@pytest.mark.parametrize(
+    ("command", "end", "build"),
+    [("resume", "paused", "1"), ("abort --yes", "aborted", "1"), ("", "done", "3")],
+    ids=["resume", "abort", "correction"],
+)
+def test_all_sites_of_numbered_replicas_switch_back(world, command, end, build) -> None:
+    assert deploy_numbered(world, "db", 1) == ExitCode.OK
+    assert deploy_numbered(world, "store", 2, "crash") != ExitCode.OK
+    assert_stays(world, {"a": "1", "b": "1"})
+    assert phase(world) == "paused"
+
+    if command:
+        assert run(world, f"rollout {command} shop") == ExitCode.OK
+    else:
+        assert deploy_numbered(world, "store", 3) == ExitCode.OK
+    assert_stays(world, {"a": build, "b": build})
+    assert phase(world) == end
+
+
+def test_default_rollout_stays_on_migrated_data(world) -> None:
+    data = {"volumes": ["data:/data"], "failover": "none"}
+    assert deploy(world, {"db": app(1) | data}) == ExitCode.OK
+    assert deploy(world, {"store": app(2, "unhealthy") | data}) != ExitCode.OK
+    world.run_for(900)
+    assert phase(world) == "paused"
+    assert world.container_runs[-1].workload.name == "store"
