@@ -4,8 +4,10 @@
 labels in which `edgectl` records its decision are not read.
 """
 
+from math import inf
+
 from edge.documents import Deployment
-from tests.sim.combined.facts import Facts, content
+from tests.sim.combined.facts import Facts, content, signed_at
 
 
 def counted_revisions(facts: Facts, revision: Deployment) -> set[int]:
@@ -17,9 +19,14 @@ def counted_revisions(facts: Facts, revision: Deployment) -> set[int]:
         return counted
     if facts.is_rolled_back(before):
         before = facts.fallback(before) or before
-    if _changes_program(before, revision):
-        return counted
-    return counted | counted_revisions(facts, before)
+    at = signed_at(revision)
+    earlier = [each for each in facts.runs(revision.name) if each.began_at < at]
+    runs = [each for each in earlier if at < (each.ended_at or inf)] or earlier[-1:]
+    # A revision that has not reached every replica leaves older programs running.
+    for each in {e.version: e for e in (before, *map(facts.revision, runs))}.values():
+        if each.version < revision.version and not _changes_program(each, revision):
+            counted |= counted_revisions(facts, each)
+    return counted
 
 
 def _changes_program(old: Deployment, new: Deployment) -> bool:
