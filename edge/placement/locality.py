@@ -256,7 +256,7 @@ class VolumeIndex:
 
         - the volumes are replicated;
         - the group's last device has handed them over;
-        - or that device has one of the named volumes itself.
+        - or that device has one of the named volumes itself, and not from another replica.
         """
         if _replicated_volumes(members):
             return None
@@ -264,7 +264,9 @@ class VolumeIndex:
             for last in self._last_device(slot, workload):
                 if last.is_handed_over:
                     return None
-                stored = volumes.data_on_node(self._nodes[last.node], slot, workload)
+                node = self._nodes[last.node]
+                stored = set(volumes.data_on_node(node, slot, workload))
+                stored -= {e.volume for e in node.volumes or () if _is_sibling(e.slot, slot)}
                 if any(each.source in stored for each in workload.volumes):
                     return None
         mounts = sorted((slot, name) for slot, e in members for name in volumes.data_volumes(e))
@@ -414,6 +416,15 @@ def _has_leave_data(ask: Ask, name: NodeName) -> bool:
     workloads = [each.workload for each in (ask, *ask.beside)]
     is_named = any(control_labels.leaves_data_on(each, name) for each in workloads)
     return is_named and not any(each.replication for each in workloads)
+
+
+def _is_sibling(other: str, slot: Slot) -> bool:
+    """Return whether two IDs are different replicas of one workload."""
+    return (
+        other not in {"", slot}
+        and other.startswith(f"{deployment_of(slot)}/")
+        and parts_of(other)[:2] == parts_of(slot)[:2]
+    )
 
 
 def _is_allowed(ask: Ask, node: NodeView) -> bool:

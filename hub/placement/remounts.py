@@ -25,7 +25,7 @@ def mounts_other_volumes(
     Only unreplicated named volumes count. They may exist on another device from an earlier
     revision, and the replica must then move there.
     """
-    if old is None or new is None or new[0].version <= place.version:
+    if old is None or new is None or new[0].version == place.version:
         return False
     before = volumes.all_named_volumes(colocation.colocated_workloads(*old))
     after = volumes.all_named_volumes(colocation.colocated_workloads(*new))
