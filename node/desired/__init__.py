@@ -4,7 +4,6 @@
 * `receiver` and `verification` check and store the documents that arrive.
 * `decide` computes which replicas run here, and at which revision. It calls the four `stages`.
 * `assigned` decides whether the hub's assignment may add or remove a replica.
-* `successors` holds back a renamed replica while the device still has it under its old name.
 * `update_order` decides when an update waits for a dependency on this device, and `site_needs` when
   a replica waits for one on another device.
 * `desired_replicas` turns the result into the reconciler's input, with secrets and site values.

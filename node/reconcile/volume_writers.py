@@ -10,7 +10,7 @@ blue-green rollout is exempt, because its manifest must confirm shared volumes.
   revision has failed, the other workload does.
 - A running job is allowed to finish.
 
-The same holds for a ``strict`` program that may have moved to another workload.
+The same holds for a workload that a device may be renaming alone (`layouts.may_continue`).
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -46,9 +46,6 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
         """Return the replicas, with holds that keep two workloads from writing to one volume."""
         held = dict(self.replicas)
         for replica in self.replicas.values():
-            workload = replica.workload
-            if not (volumes.writable_mount_sources(workload) or workload.failover == "strict"):
-                continue
             for slot, hold in (*self._container_holds(replica), *self._replica_holds(replica)):
                 if hold not in held[slot].holds:
                     held[slot] = replace(held[slot], holds=(*held[slot].holds, hold))
@@ -172,11 +169,15 @@ def is_volume_moved(first: Writer, second: Writer) -> bool:
 
 
 def _exclude_each_other(first: Writer, second: Writer) -> bool:
+    if first[0].version == second[0].version:
+        return False
+    (old, former), (new, added) = sorted((first, second), key=lambda each: each[0].version)
     if is_volume_moved(first, second):
         return True
-    old, new = sorted((first, second), key=lambda each: each[0].version)
+    if not layouts.may_continue(old, former, new, added):
+        return False
     # Only its own update asks a `busy` application before it stops.
-    return layouts.may_take_program(*old, *new) and not old[0].workloads_by_name[old[1]].busy
+    return not (old.workloads_by_name[former].busy and former in new.workloads_by_name)
 
 
 def _written(revision: Deployment, name: str) -> set[str]:

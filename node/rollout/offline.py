@@ -7,7 +7,7 @@ then does what the hub would have done, based on its neighbours' signed reports:
   on any device.
 - With ``on_failure = "rollback"``, a replica also returns from a revision that has failed.
 - A replica that the new revision no longer has runs until the wave opens, and returns in a
-  rollback.
+  rollback. Meanwhile, a replica that may continue it under another name does not run.
 - A replica that this device took over by failover is updated here, like an assigned one.
 
 This module only lists candidates, which `node.rollout.revision_choice` checks like the hub's. Only
@@ -15,11 +15,13 @@ a device with such an assignment imports it.
 """
 
 from collections.abc import Iterable
+from itertools import product
 
 from msgspec.structs import replace
 
 from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace
+from edge.placement import layouts
 from node.rollout import limits, revision_choice, revision_rules
 from node.rollout.limits import AssignedReplicas, PlacementRules
 from node.rollout.revision_rules import Candidate, Candidates
@@ -70,6 +72,21 @@ def bundle_candidates(
         if (is_waiting or _must_roll_back(newest, rules)) and rules.allows(place):
             offers.setdefault(place.slot, (Candidate(place, "bundle"),))
     return offers
+
+
+def early_successors(
+    removed: Iterable[ReplicaPlace], places: AssignedReplicas, rules: PlacementRules
+) -> set[str]:
+    """Return the ``places`` that may continue a removed replica which is still among them."""
+    pairs = product((e for e in removed if e.slot in places), places.values())
+    return {
+        new.slot
+        for old, new in pairs
+        if old.deployment == new.deployment and old.version < new.version
+        if (before := rules.deployment_for_replica(old))
+        if (after := rules.deployment_for_replica(new))
+        if layouts.may_continue(before, old.workload, after, new.workload)
+    }
 
 
 def _candidates(

@@ -161,5 +161,5 @@ def test_old_failover_mode_decides_the_wait_for_a_silent_device(
 def test_device_stops_only_a_constrained_workload_before_its_successor() -> None:
     for settings, expected in ((STRICT, True), (NONE | DATA, True), (AVAILABLE, False)):
         old, new = renamed(settings)
-        assert layouts.replaces_locally(old, "db", new, "store") == expected
-    assert not layouts.replaces_locally(shop(db=STRICT, web=NONE), "db", shop(web=NONE), "web")
+        assert layouts.may_continue(old, "db", new, "store") == expected
+    assert not layouts.may_continue(shop(db=STRICT, web=NONE), "db", shop(web=NONE), "web")

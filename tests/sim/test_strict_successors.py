@@ -12,7 +12,6 @@ from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim import network
 from edge.tools.sim.device import runtime
 from hub.intake import decision
-from hub.rollouts import units
 from hub.upgrades.inputs import has_short_lease
 from tests.sim import commands
 from tests.sim.commands import CRASH, ROLLOUT, SERVICE, run
@@ -253,6 +252,15 @@ def test_offline_bundle_does_not_switch_a_site(world, monkeypatch):
     assert [each.is_running for each in world.run_for(40).container_runs] == [True]
 
 
+renames_that_pause = pytest.mark.parametrize(
+    ("kind", "settings"),
+    [
+        (STRICT, {}),
+        (STRICT | {"ports": ["8080:80"]}, {"rollout": ROLLOUT}),
+        (commands.DATA, {"rollout": ROLLOUT}),
+    ],
+    ids=["default", "port", "volume"],
+)
 OUTCOMES = {
     "passes": ({}, {}, ["db~a", "new~a"]),
     "fails": (CRASH, {}, ["db~a", "new~a", "db~a"]),
@@ -294,13 +302,24 @@ def test_only_device_of_a_site_gives_a_name_to_another_program(world, monkeypatc
 
 
 @pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
-def test_device_that_is_assigned_both_names_runs_one(world, monkeypatch):
-    old = STRICT | {"every": "site"}
+@renames_that_pause
+def test_only_device_of_a_site_pulls_before_a_rename(world, monkeypatch, settings, kind):
+    old = kind | {"every": "site"}
     assert deploy(world, {"db": old}, {}) == ExitCode.OK
-    monkeypatch.setattr(units, "_with_replaced", lambda _newest, unit, _leaving: unit)
-    deploy(world, {"new": old}, {"rollout": ROLLOUT}, timeout=20)
-    assert len(world.nodes["n1"].daemon.agent.ledger.assigned_replicas) == 2
-    assert_one_at_a_time(world, "db~a")
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (30.0, 30.0))
+    assert deploy(world, {"new": old | NEW_IMAGE}, settings) == ExitCode.OK
+    assert assert_one_at_a_time(world, "new~a") < 3
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+@renames_that_pause
+def test_only_device_of_a_site_rolls_a_rename_back_without_the_hub(world, settings, kind):
+    old = kind | {"every": "site"}
+    assert deploy(world, {"db": old}, {}) == ExitCode.OK
+    deploy(world, {"new": old | CRASH}, settings, timeout=1)
+    cut(world, ["n1"], [network.BROKER], 300)
+    assert_one_at_a_time(world.run_for(200), "db~a")
+    assert "shop/new~a" in {each.slot for each in world.container_runs}
 
 
 def test_replicas_are_listed_while_one_that_became_strict_has_no_device(world):
