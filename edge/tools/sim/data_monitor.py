@@ -6,7 +6,7 @@
 * ``unreported``: a replica lacks copied rows that a reachable device has, and nothing alerts.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import permutations
 
@@ -55,6 +55,10 @@ class DataMonitor:
         self._promoted.add((node, volume))
         if allow_empty:
             self._emptied.add(volume)
+
+    def on_data_left(self, nodes: Iterable[str]) -> None:
+        """Record a ``--leave-data`` that no signed document shows."""
+        self._given_up_at |= dict.fromkeys(nodes, self.oracle.kernel.now)
 
     def on_disk_restored(self, node: str) -> None:
         """Forget what a device has learned, as the device does."""

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from edge.documents import Deployment
+from edge.documents import Deployment, SiteStop
 from edge.model.control_labels import drain_leaves_data
 from edge.names import deployment_of
 from edge.rollout.waves import lot
@@ -65,6 +65,10 @@ class Operator:
         self.processes.append(process)
         process.start()
         process.resume()
+        if command.line.startswith("rollout hold") and "--leave-data" in command.line:
+            sites = {each.site for each in process.documents if isinstance(each, SiteStop)}
+            left = (name for name, each in facts.devices.items() if each.site in sites)
+            facts.simulation.injector.data_monitor.on_data_left(left)
         if process.exit_code and not process.documents:  # a refused command sets no secret
             facts.secret_values = earlier_values
             is_postponed = any(each in process.error for each in POSTPONING_ADVICE)

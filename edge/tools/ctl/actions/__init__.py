@@ -4,6 +4,7 @@ The browser console shares `devices`, `reboots`, `replicas`, `rollouts` and `sec
 commands. An operation that needs confirmation has a step that prepares it and signs nothing, and a
 step that submits it. Messages go to `Fleet.ui`.
 
-* `holds` keeps a site on a revision, and `stops` stops a deployment at one site.
+* `holds` keeps a site on a revision, and `stops` stops a deployment at one site. `hold_data`
+  checks that a hold leaves no data behind.
 * `replacements` finishes the replacement of a device, and `wipes` erases a device.
 """

@@ -12,6 +12,7 @@ from edge.model.substitution import workload_at_site
 from edge.names import matches_site
 from edge.rollout.replacement import can_keep_container
 from edge.rollout.waves import wave_of
+from edge.tools.ctl.actions import hold_data
 from edge.tools.ctl.deploy.planning import site_stops
 from edge.tools.ctl.deploy.revisions import wave_resolution
 from edge.tools.ctl.fleet import sites
@@ -35,7 +36,9 @@ class PreparedHold(Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
 
 
-def prepare(fleet: Fleet, name: str, site: str, to: int | None, *, is_off: bool) -> PreparedHold:
+def prepare(  # noqa: PLR0913 - one parameter for each option
+    fleet: Fleet, name: str, site: str, to: int | None, *, is_off: bool, leaves_data: bool = False
+) -> PreparedHold:
     """Prepare the order that holds a site on revision ``to``, or on the one that it runs."""
     problem = f"cannot {'end the hold of' if is_off else 'hold'} {name} at site {site}"
     newest = fleet.snapshot.require_deployment(name)
@@ -59,6 +62,10 @@ def prepare(fleet: Fleet, name: str, site: str, to: int | None, *, is_off: bool)
         _check_devices(fleet, order, devices, problem)
         warnings += _check_revision(fleet, newest, order, problem)
         warnings += _canary_warnings(current, order, devices)
+    if (to or is_off) and revision != held_at:
+        source = held_at or _running_revision(fleet, current, site)
+        change = (source, revision or current.effective.version)
+        warnings += hold_data.check_data(fleet, order, change, problem, leaves_data=leaves_data)
     is_lapsed = before and authority.lapsed_signers(fleet.ledger, order.stream, fleet.now())
     is_new = revision != held_at or bool(is_lapsed)
     return PreparedHold(current=current, order=order, is_new=is_new, warnings=tuple(warnings))

@@ -19,7 +19,9 @@ from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.rollout.current_revision import CurrentRevision
 
 
-def prepare_release(fleet: Fleet, current: CurrentRevision, site: str) -> PreparedDeploy:
+def prepare_release(
+    fleet: Fleet, current: CurrentRevision, site: str, *, leaves_data: bool = False
+) -> PreparedDeploy:
     """Prepare the revision without a site's hold. If it is rolled back, the site is held again."""
     newest = current.newest
     base = current.effective
@@ -40,6 +42,7 @@ def prepare_release(fleet: Fleet, current: CurrentRevision, site: str) -> Prepar
         apply_rollout=apply_rollout,
         sets_holds=True,
         is_forced=True,
+        leaves_data=leaves_data,
     )
     fleet.snapshot.require_unchanged(newest, problem)
     return pipeline.prepare_deploy(fleet, request)

@@ -191,6 +191,7 @@ def roll_back(  # noqa: PLR0913 - one parameter for each option
 @click.option("--to", type=click.IntRange(1), metavar="N", help="Revision to hold the site on.")
 @click.option("--off", "is_off", is_flag=True, help="End the hold, and update the site.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait.")
+@leave_data_option
 @yes_option
 @global_options
 def hold(  # noqa: PLR0913 - one parameter for each option
@@ -201,6 +202,7 @@ def hold(  # noqa: PLR0913 - one parameter for each option
     to: int | None,
     is_off: bool,
     timeout: float | None,
+    leaves_data: bool,
     yes: bool,
 ) -> None:
     """Keep one site on the revision that it runs, through later deploys and rollbacks of NAME.
@@ -212,13 +214,15 @@ def hold(  # noqa: PLR0913 - one parameter for each option
     if to and is_off:
         raise click.UsageError("use either --to or --off")
     with open_fleet(opts.context) as fleet:
-        prepared = holds.prepare(fleet, name, site, to, is_off=is_off)
+        prepared = holds.prepare(fleet, name, site, to, is_off=is_off, leaves_data=leaves_data)
         signed = prepared.current.effective
         held_at = prepared.order.held_at or None
         for warning in prepared.warnings:
             terminal.print_message(f"warning: {warning}")
         if is_off and site in signed.held_sites:  # UNTIL 0.8.0: a hold of release 0.6.0
-            draft = stored_holds.prepare_release(fleet, prepared.current, site)
+            draft = stored_holds.prepare_release(
+                fleet, prepared.current, site, leaves_data=leaves_data
+            )
             confirmation.confirm_deploy(draft, is_yes=yes, is_wide=opts.is_wide)
             submission.sign_and_submit_deploy(fleet, draft)
             submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=False)

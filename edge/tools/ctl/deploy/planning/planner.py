@@ -141,6 +141,28 @@ def _schedule(
     )
 
 
+def for_site(
+    fleet: Fleet, planned: PlannedRevision, site: str, running: Deployment
+) -> PlannedRevision:
+    """Return the plan for one site alone, which may be held and has the revision ``running``."""
+    rows = fleet.snapshot.status()
+    views = planned.scheduling.nodes
+    deployed = [*_other_running_revisions(fleet, running.name, rows), running]
+    placed = _predict_placement(fleet.ledger.scaled(planned.deployment), deployed, views, rows)
+    local = [row for row in rows.replicas if row.site == site]
+    current = device_rows.devices_by_replica(local, running.name)
+    nodes = {view.name for view in views if view.site == site}
+    places = {e: node for e, node in placed.places.items() if e in current or node in nodes}
+    unplaced = (e for e in placed.unplaced if site_and_number(e.slot)[0] in {"", site})
+    return msgspec.structs.replace(
+        planned,
+        running=running,
+        older=(),
+        placement=msgspec.structs.replace(placed, places=places, unplaced=tuple(unplaced)),
+        current_nodes=current,
+    )
+
+
 def _without_sites(
     placed: Placement,
     current: Mapping[Slot, NodeName],
