@@ -216,6 +216,7 @@ def _all_at_once_step(
 def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> UnitRow:
     device = fleet.statuses.get(NodeName(unit.node))
     delay = step.delays.get(unit.slot) if unit.online else None
+    is_online = unit.online or unit.awaits_site
     return UnitRow(
         slot=unit.slot,
         node=unit.node,
@@ -223,11 +224,11 @@ def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> U
         wave=unit.wave + 1,
         version=unit.running,
         wanted=step.versions.get(unit.slot, unit.assigned),
-        state=unit.state if unit.online else "unknown",
-        healthy=unit.healthy and unit.online,
+        state=unit.state if is_online else "unknown",
+        healthy=unit.healthy and is_online,
         proved=unit.proved,
         bad=unit.bad,
-        online=unit.online,
+        online=is_online,
         unverified=UNVERIFIED_HARDWARE if unit.lacks_hardware else unit.unverified,
         awaited_rules=unit.awaited_rules,
         ignored_rules=unit.ignored_rules,

@@ -338,6 +338,7 @@ def _describe_awaited_replicas(inputs: RolloutInput) -> str:
         return f"waiting for operating hours, and continues by itself; {replicas}"
     is_checking = progress.awaits_health_checks(inputs)
     offline = [] if is_checking else progress.offline_pending_replicas(inputs)
+    offline = [each for each in offline if not each.awaits_site]  # its switch names that wait
     absent = (f"{e.missing_need} at {e.site}" if e.missing_need else e.node for e in offline)
     names = join_truncated(dict.fromkeys(absent))
     if progress.is_promotable(inputs):

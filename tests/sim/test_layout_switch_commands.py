@@ -162,6 +162,17 @@ def test_undo_switches_back_only_the_sites_that_have_switched(world, settings) -
     assert sum(each.slot == "shop/db~a" for each in world.container_runs) == 1
 
 
+def test_waiting_site_reports_no_working_device_as_offline(world) -> None:
+    assert deploy(world, {"db": DB}, rollout=ROLLOUT) == ExitCode.OK
+    lost = lose_idle_device(world)
+    assert deploy(world, {"store": DB}, rollout=ROLLOUT) == ExitCode.TIMED_OUT
+    status = output_json(world, "rollout status shop")
+    assert running(world)["shop/db~a"] not in status.get("reason", "")
+    assert lost in status["switches"][0]["reason"]
+    (row,) = collect_rows(world.hub.state, world.hub.writer.clock()).rollouts
+    assert all(each.online for each in row.units)
+
+
 def test_abort_after_a_switch_ends_with_the_old_layout(world) -> None:
     rollout = {"healthy_for": "5m", "progress_deadline": "10m"}
     assert deploy(world, {"db": DB}) == ExitCode.OK
