@@ -17,6 +17,7 @@ OFFLINE = "offline"
 OUTDATED = "outdated"
 PREPARING = "preparing"
 TURN = "turn"
+UNSCHEDULABLE = "unschedulable"
 # The states of a switch that has begun.
 SWITCHING = "switching"
 BLOCKED = "blocked"

@@ -24,6 +24,7 @@ SWITCH_REMEDIES = {
     switches.OFFLINE: f"{REPAIR_ADVICE}; `edgectl deploy --now` switches without it",
     switches.HELD: "end the hold with `edgectl rollout hold --off`",
     switches.OUTDATED: "upgrade the device with `edgectl upgrade`, and let its trial end",
+    switches.UNSCHEDULABLE: "`edgectl plan FILE` shows why; correct that, and deploy again",
     switches.BLOCKED: REPAIR_ADVICE,
 }
 """The codes with which a site's layout switch waits for an operator, and what to do."""

@@ -19,7 +19,7 @@ from msgspec import Struct, field
 
 from edge.documents import Assignment, Deployment, schemas
 from edge.model import conditions
-from edge.model.switches import HELD, OFFLINE, OUTDATED, PREPARING, TURN
+from edge.model.switches import HELD, OFFLINE, OUTDATED, PREPARING, TURN, UNSCHEDULABLE
 from edge.names import NodeName, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Placement, layouts
 from edge.placement.layouts import LayoutChange
@@ -138,7 +138,7 @@ def _waits(
     starting = {row.name for row in change.starting}
     unschedulable = unplaced.get(key, set()) | unplaced.get((name, ANY_SITE), set())
     if names := join_truncated(sorted(unschedulable & starting)):
-        yield SiteWait(PREPARING, f"waits until a device can run {names}; see `edgectl why`")
+        yield SiteWait(UNSCHEDULABLE, f"waits until a device can run {names}")
     for device in devices:
         yield from _unsettled(inputs, name, device)
     answers = (_answer(device, inputs.target(name, site)) for device in devices)

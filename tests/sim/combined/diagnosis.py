@@ -5,8 +5,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from edge import health
 from edge.documents import Deployment
 from edge.health.problems import Kind, Problem
-from edge.model import conditions
+from edge.model import conditions, switches
 from edge.names import deployment_of, workload_of
+from edge.status.rollout_status import SWITCH_REMEDIES
 from edge.tools.ctl import health_rows
 from edge.tools.ctl.fleet.fleet import open_fleet
 from tests.sim.combined.convergence import PLACEMENT_CAUSES, Cause, Gap
@@ -97,6 +98,8 @@ def _names_cause(problem: Problem, cause: Cause) -> bool:
     if problem.kind is Kind.DRAIN_UNFINISHED:
         is_placement = cause in PLACEMENT_CAUSES
         return is_placement and all(row.reason for row in problem.replicas)
+    if problem.advice == SWITCH_REMEDIES[switches.UNSCHEDULABLE]:
+        return cause in PLACEMENT_CAUSES
     if any(each.kind == conditions.RECOVERY for each in problem.causes):
         return cause in {Cause.NO_DATA, Cause.DATA_ELSEWHERE}
     return problem.kind in KINDS_BY_CAUSE.get(cause, ())
