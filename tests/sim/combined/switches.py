@@ -164,10 +164,7 @@ def _fits_layout(facts: Facts, run: ContainerRun, revision: Deployment, at: floa
 def _is_unchanged(facts: Facts, run: ContainerRun, revision: Deployment) -> bool:
     if _has_other_row(facts, run, revision):
         return False
-    workload = revision.workloads_by_name[workload_of(run.slot)]
-    count = max(facts.stops.count(revision, workload), workload.replicas or bool(workload.every))
-    number = int(run.slot.partition(".")[2] or 1)
-    return number <= count and facts.has_content(run, workload)
+    return facts.has_content(run, revision.workloads_by_name[workload_of(run.slot)])
 
 
 def _has_other_row(facts: Facts, run: ContainerRun, revision: Deployment) -> bool:
