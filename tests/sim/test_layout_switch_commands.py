@@ -7,8 +7,11 @@ import pytest
 
 from edge import health
 from edge.documents import schemas
+from edge.errors import ConfigError
 from edge.health import Kind
+from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.output.exits import ExitCode
+from edge.tools.ctl.upgrade import downgrades
 from edge.tools.sim.simulation import Simulation
 from hub.api.health_rows import collect_rows
 from tests.sim import commands
@@ -215,9 +218,20 @@ def test_barrier_that_waits_for_a_device_is_an_outage(world, settings) -> None:
     assert lost in problems[Kind.SWITCH_BLOCKED].summary
     assert "node revoke" in problems[Kind.WORKLOAD_DOWN].advice
     assert output_json(world, "status")["deployments"][0]["state"] == "down"
+    assert is_downgrade_refused()
     world.nodes[lost].boot()
     assert run(world, "rollout watch shop --timeout 3m") == ExitCode.OK
     assert running(world)
+    assert not is_downgrade_refused()
+
+
+def is_downgrade_refused() -> bool:
+    with open_fleet(None) as fleet:
+        try:
+            downgrades.check_downgrade(fleet, schemas.OLDEST_SCHEMA, "cannot undo")
+        except ConfigError:
+            return True
+    return False
 
 
 @pytest.mark.parametrize("lost", [1, 2], ids=["with_quorum", "without_quorum"])

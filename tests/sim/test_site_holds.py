@@ -8,10 +8,9 @@ from msgspec.structs import replace
 
 from edge import documents
 from edge.documents import schemas
-from edge.errors import ConfigError
 from edge.tools.ctl.output import toml
 from edge.tools.ctl.output.exits import ExitCode
-from edge.tools.ctl.upgrade import plan
+from edge.tools.ctl.upgrade import downgrades
 from edge.tools.sim import fleet
 from edge.trust import Ledger
 from tests.sim import commands
@@ -393,10 +392,9 @@ def test_hold_names_the_device_that_is_on_trial(world) -> None:
     assert hold(world.run_for(30), "b") == ExitCode.FAILURE
     assert hold(world, "c") == ExitCode.OK
     assert holds(world) == {"c": 1}
-    with pytest.raises(ConfigError):
-        plan.check_holds(world.hub.state.ledger, schemas.OLDEST_SCHEMA, "cannot undo")
+    assert any(downgrades.find_ignored(world.hub.state.ledger, ()))
     assert hold(world, "c", "--off") == ExitCode.OK
-    plan.check_holds(world.hub.state.ledger, schemas.OLDEST_SCHEMA, "cannot undo")
+    assert not any(downgrades.find_ignored(world.hub.state.ledger, ()))
 
 
 @long

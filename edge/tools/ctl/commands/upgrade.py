@@ -26,6 +26,7 @@ from edge.tools.ctl.options import (
 from edge.tools.ctl.output import live, tables, terminal
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.upgrade import orders, plan, sources, upgrade_file
+from edge.tools.ctl.upgrade.downgrades import check_downgrade
 from edge.tools.ctl.upgrade.release_store import LocalRelease
 from edge.tools.ctl.upgrade.session import STREAM, UpgradeSession
 from edge.tools.ctl.waiting import loop
@@ -187,10 +188,7 @@ def undo(opts: GlobalOptions, *, timeout: float | None, yes: bool) -> None:
             opts.print_json(last)
             return
         # UNTIL 0.8.0: the devices return to the release of their installation, as old as 0.6.0.
-        ledger = fleet.snapshot.documents("deployment/", "stop/")
-        problem = f"cannot undo upgrade {before.target}"
-        plan.check_fleet_orders(ledger, schemas.OLDEST_SCHEMA, problem)
-        plan.check_holds(ledger, schemas.OLDEST_SCHEMA, problem)
+        check_downgrade(fleet, schemas.OLDEST_SCHEMA, f"cannot undo upgrade {before.target}")
     _run_action(opts, "abort", is_yes=yes, timeout=timeout)
 
 

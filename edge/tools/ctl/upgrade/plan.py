@@ -13,7 +13,7 @@ from edge.errors import ConfigError
 from edge.model import conditions
 from edge.placement import volumes
 from edge.services import policy
-from edge.trust import Ledger, grants
+from edge.trust import grants
 from edge.upgrades import deadlines, debian_releases, releases
 from edge.upgrades.deadlines import SLOW_RESTART
 from edge.upgrades.releases import version_key
@@ -157,17 +157,6 @@ def check_hub_version(hub: HubWord, offered: Iterable[Release]) -> None:
             raise ConfigError(f"{problem}; upgrade edge-hub first")
 
 
-def check_holds(ledger: Ledger, schema: int, problem: str) -> None:
-    """Raise `ConfigError` if a release with this schema would ignore `edgectl rollout hold`.
-
-    UNTIL 0.8.0: release 0.6.0 cannot read a hold.
-    """
-    holds = [f"{name} at {site}" for name, sites in ledger.holds.items() for site in sites]
-    if holds and 0 < schema <= schemas.OLDEST_SCHEMA:
-        cause = f"the older release would ignore the hold of {join_truncated(holds)}"
-        raise ConfigError(f"{problem}: {cause}; first end it with `edgectl rollout hold --off`")
-
-
 def check_staged_releases(deployments: Iterable[Deployment], offered: Iterable[Release]) -> None:
     """Raise `ConfigError` if a release would reject a revision that a deploy key has signed."""
     first = version_key(STAGED_RELEASES_VERSION)
@@ -179,24 +168,6 @@ def check_staged_releases(deployments: Iterable[Deployment], offered: Iterable[R
         )
         advice = "first deploy a change, or release an image, with an operator's key"
         raise ConfigError(f"cannot install {older[0]}: {problem}; {advice}")
-
-
-def check_fleet_orders(ledger: Ledger, schema: int, problem: str) -> None:
-    """Raise `ConfigError` if a release with this schema would ignore `edgectl stop` or `scale`.
-
-    UNTIL 0.8.0: release 0.6.0 cannot read the order for all sites.
-    """
-    names = sorted(
-        name
-        for name, newest in ledger.deployments.items()
-        if (order := ledger.fleet_order(name)) and not order.is_empty
-        if order.applies_to(newest.version) and 0 < schema < schemas.required_schema(order)[0]
-    )
-    if names:
-        cause = (
-            f"the older release would ignore `edgectl stop` or `scale` of {join_truncated(names)}"
-        )
-        raise ConfigError(f"{problem}: {cause}; first deploy again, which ends both")
 
 
 class RebootInput(Struct, frozen=True, kw_only=True):

@@ -13,6 +13,7 @@ from edge.tools.ctl.build.upload import wait_for_second_copy
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.upgrade import orders, plan, release_store
+from edge.tools.ctl.upgrade.downgrades import check_downgrade
 from edge.tools.ctl.upgrade.plan import RebootInput, ReleasePlan, UpgradePlan
 from edge.tools.ctl.upgrade.release_store import LocalRelease
 from edge.tools.image.releases import dropped_features
@@ -63,14 +64,9 @@ class UpgradeSession:
                 self.fleet.ui.print_message(line)
             raise ConfigError("cannot upgrade: no device can take a release; nothing was signed")
         plan.check_hub_version(self.fleet.snapshot.hub_info(), usable)
-        ledger = self.fleet.snapshot.documents("deployment/", "stop/")
-        for release in usable:
-            plan.check_holds(ledger, release.schema, f"cannot install {release.version}")
         plan.check_staged_releases(self.fleet.snapshot.deployments().values(), usable)
         for each in usable:
-            plan.check_fleet_orders(
-                self.fleet.ledger, each.schema, f"cannot install {each.version}"
-            )
+            check_downgrade(self.fleet, each.schema, f"cannot install {each.version}")
         groups = [plan.devices_to_change(each, self.nodes) for each in usable]
         is_new = orders.needs_signature(usable, self.before, self.progress, sum(map(len, groups)))
         is_new |= bool(self.progress.target) and not self.trusted  # devices refuse that upgrade
