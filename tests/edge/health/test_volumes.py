@@ -96,6 +96,7 @@ def test_a_diverged_volume_is_reported_until_a_workload_mounts_it():
     assert "edgectl volumes remove" not in problem.advice  # nothing to paste without comparing
     assert "volumes remove" in problem.advice
     assert fleet.findings() == [("volumes", "problem")]
+    fleet.reported["n1"]["replicas"] = ()  # it stops for the switch
     fleet.deploy(database(volumes=(Volume(source=DIVERGED.volume, target="/data"),)))
     assert problem.subject + " has diverged" not in str(fleet.problems("data-left-behind"))
 
