@@ -169,17 +169,17 @@ def test_drain_moves_the_data_after_a_rollback(world, old, new) -> None:
     assert rows <= set(world.nodes[db_device(world)].storage.volumes["shop", "data"].files.rows)
 
 
-@pytest.mark.parametrize("new", [VOLUME, REPLICATED], ids=["unreplicated", "replicated"])
+@pytest.mark.parametrize("name", ["db", "store"], ids=["updated", "renamed"])
 def test_restore_point_has_no_writes_of_the_failed_revision(
-    world, rollout, new, monkeypatch
+    world, rollout, name, monkeypatch
 ) -> None:
     monkeypatch.setattr(runtime, "CONTAINER_READY_SECONDS", (3.0, 3.0))  # slower than a sync
     assert deploy(world, {"api": SERVICE, "db": REPLICATED}) == ExitCode.OK
-    # The point is taken while `api` updates, and `db` still runs the revision with `replicate`.
-    update = {"api": SERVICE | {"env": {"A": "1"}}, "db": new | {"env": {"SIM_FAULT": "unhealthy"}}}
+    broken = REPLICATED | {"env": {"SIM_FAULT": "unhealthy"}}
+    update = {"api": SERVICE | {"env": {"A": "1"}}, name: broken}
     assert deploy(world.run_for(120), update, rollout=rollout) == ExitCode.ROLLOUT_FAILED
     runs = world.run_for(30).container_runs
-    updated_at = min(e.began_at for e in runs if (e.slot, e.version) == ("shop/db.1", 2))
+    updated_at = min(e.began_at for e in runs if (e.slot, e.version) == (f"shop/{name}.1", 2))
     points = [each for node in world.nodes.values() for each in node.storage.points.values()]
     assert max(each.taken_at for each in points if each.point.revision == 2) <= updated_at
     assert sum(len(node.storage.volumes) for node in world.nodes.values()) == 1  # none diverged
