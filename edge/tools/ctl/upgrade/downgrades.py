@@ -1,4 +1,7 @@
-"""Refuses a downgrade while something is in force that release 0.6.0 cannot read (UNTIL 0.8.0)."""
+"""Refuses a downgrade while an order or a layout switch is in force.
+
+UNTIL 0.8.0: release 0.6.0 cannot read either.
+"""
 
 from collections.abc import Iterable, Iterator
 
