@@ -90,7 +90,12 @@ def ask(box, container):
                 failure_log=None,
                 host=SimpleNamespace(fleet="f"),
                 agent=SimpleNamespace(
-                    assigned={}, replica={}.get, replicas=tuple, blue_replicas=tuple, revisions={}
+                    assigned={},
+                    replica={}.get,
+                    replicas=tuple,
+                    blue_replicas=tuple,
+                    revisions={},
+                    observed=SimpleNamespace(containers=()),
                 ),
             ),
             target_container=SimpleNamespace(
