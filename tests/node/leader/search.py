@@ -462,7 +462,8 @@ class Search:
         return pickle.loads(pickle.dumps(self.elections[number]))  # noqa: S301 - a fast copy
 
     def _number(self, election: LeaderElection) -> int:
-        key = msgspec.msgpack.encode(election, order="deterministic")
+        # `pickle` encodes a callback by its name, and refuses a closure with hidden state.
+        key = msgspec.msgpack.encode(election, order="deterministic", enc_hook=pickle.dumps)
         if key not in self._numbers:
             self._numbers[key] = len(self.elections)
             self.elections.append(election)

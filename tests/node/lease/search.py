@@ -110,11 +110,15 @@ class Manager(LeaseManager, kw_only=True):
     def attach_barrier(self) -> SwitchBarrier:
         record = replace(SWITCH, barrier=replace(BARRIER, is_fenced=self.is_fenced))
         agent = SimpleNamespace(layouts=SimpleNamespace(records={"shop": record}))
-        return SwitchBarrier(agent, self, gossip=None)
+        barrier = SwitchBarrier(agent, self, gossip=None)
+        # Any device may ask for the old lease, as one does that has yet to learn of the switch.
+        self.is_stopping = lambda _slot: False
+        return barrier
 
     def detach_barrier(self) -> None:
         """Remove the barrier's callbacks, which can be neither copied nor compared."""
         self.site_revision = None
+        self.is_stopping = None
         self.voter.is_outdated = None
 
 
