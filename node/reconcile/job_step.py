@@ -26,6 +26,8 @@ def plan_job(inputs: ReplicaStepInput, job: JobState) -> ReplicaStep:
         actions=idle,
         wake_at=job.wake_at,
     )
+    if stops := _stops_for_switch(inputs):
+        return replace(step, actions=stops)
     if job.has_started:
         return replace(step, actions=_stop_actions(inputs, job))
     if job.state != "done" and (stop := _site_stop(inputs)):
@@ -34,6 +36,15 @@ def plan_job(inputs: ReplicaStepInput, job: JobState) -> ReplicaStep:
     if waiting is not None:
         return waiting
     return step if job.attempt is None else _start(inputs, step)
+
+
+def _stops_for_switch(inputs: ReplicaStepInput) -> tuple[Action, ...]:
+    """Return the stops for a layout switch: of a run, or of a service that had the job's name."""
+    switch = next((e for e in inputs.replica.holds if e.code == conditions.SWITCH_HOLD), None)
+    if switch is None:
+        return ()
+    running = (each for each in (inputs.current, *inputs.others) if each and each.is_running)
+    return tuple(Stop(slot=e.slot, container=e.id, reason=switch.reason) for e in running)
 
 
 def _site_stop(inputs: ReplicaStepInput) -> str:
@@ -77,12 +88,8 @@ def _stop_actions(inputs: ReplicaStepInput, job: JobState) -> tuple[Action, ...]
     """Return the action that stops a job that has exceeded its timeout or storage limit.
 
     After `edgectl stop --site`, a running job is allowed to finish. A job without a timeout is
-    stopped instead, because it might never finish. A shutdown stops every job, and so does a layout
-    switch that changes it.
+    stopped instead, because it might never finish. A shutdown stops every job.
     """
-    if switch := next((e for e in inputs.replica.holds if e.code == conditions.SWITCH_HOLD), None):
-        running = (each for each in (inputs.current, *inputs.others) if each and each.is_running)
-        return tuple(Stop(slot=e.slot, container=e.id, reason=switch.reason) for e in running)
     current = inputs.current
     shutdown = (each.reason for each in inputs.replica.holds if each.code == holds.SHUTDOWN_HOLD)
     reason = job.stop_reason or inputs.storage_violation or next(shutdown, "")
