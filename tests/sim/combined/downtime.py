@@ -135,7 +135,7 @@ class DowntimeMonitor:
             same = [each for each in facts.slots(revision) if is_same_replica(facts, run, *each)]
             if not same or same[0][1].run:
                 return []
-            requests.append(_Request(revision, *same[0]))
+            requests.append(_Request(facts.revision_at_site(revision, same[0][0]), *same[0]))
         return requests
 
     def _waits_at_gate(self, run: ContainerRun, revision: Deployment) -> bool:
@@ -441,9 +441,7 @@ class DowntimeMonitor:
         runs = [each for each in facts.runs(request.revision.name) if each.node in alive]
         for name in {*request.workload.needs, *request.workload.site_needs}:
             own = [each for each in runs if workload_of(each.slot) == name]
-            # At a held site, the replica is that of an older revision.
-            revisions = (request.revision, *facts.history(request.revision.name))
-            needed = next(filter(None, (each.workloads_by_name.get(name) for each in revisions)))
+            needed = request.revision.workloads_by_name[name]
             if needed.run and request.revision.together and not own:
                 is_ready = not self._awaits_dependency(replace(request, workload=needed), alive)
             elif needed.run:
