@@ -14,6 +14,7 @@ from edge.documents import schemas
 from edge.model import Volume, VolumeStatus
 from edge.model.handovers import Handover
 from edge.model.replication import DataStatus
+from edge.model.switches import LayoutStatus
 from edge.tools.ctl import main
 from edge.tools.ctl.actions import stops
 from edge.tools.ctl.fleet.fleet import open_fleet
@@ -72,6 +73,7 @@ class Site:
         self.points = {}
         self.backups = {}
         self.features = list(builders.FEATURES)
+        self._last_reports = {}
 
     @property
     def ledger(self):
@@ -93,10 +95,6 @@ class Site:
         return code
 
     def report(self, name, *slots, data=(), is_old=False, term=1, **more):
-        async def deliver():
-            offline_hub.report(self.hub.writer, DEVICES[name], next(self.sequence), **fields)
-            await self.hub.writer.run_scheduler()
-
         features = [] if is_old else self.features
         has_volume = slots and any(each.volumes for each in self.revision.workloads)
         fields = {
@@ -106,6 +104,25 @@ class Site:
             "data": tuple(data),
             **more,
         }
+        self._deliver(name, fields)
+
+    def confirm_switches(self):
+        """Repeat each device's last report, as ready for the announced layout switches."""
+        for name, fields in self._last_reports.items():
+            assignment = self.hub.writer.state.assignments.get(DEVICES[name].id)
+            if assignment and assignment.upcoming:
+                layouts = tuple(
+                    LayoutStatus(each.deployment, each.revision, prepared_for=each.revision)
+                    for each in assignment.upcoming
+                )
+                self._deliver(name, {**fields, "layouts": layouts})
+
+    def _deliver(self, name, fields):
+        async def deliver():
+            offline_hub.report(self.hub.writer, DEVICES[name], next(self.sequence), **fields)
+            await self.hub.writer.run_scheduler()
+
+        self._last_reports[name] = fields
         self.hub.run(deliver())
 
     def deploy(self, *workloads, **changes):

@@ -139,6 +139,7 @@ def test_an_edit_that_keeps_the_data_is_signed(site, settings, name):
 def test_a_cache_may_be_left(site, settings):
     start_database(site, 'volumes = ["data:/data:cache"]\n')
     assert deploy(site, settings + ON_N2) == 0
+    site.confirm_switches()
     assert devices(site) == {DB: "n2"}
 
 
@@ -171,6 +172,7 @@ def test_together_does_not_take_a_member_from_its_data(site):
     assert_refused(site, deploy(site, both, top="together = true\n"))
     assert "edgectl move" in site.err
     assert deploy(site, both, top="together = true\n", options="--leave-data") == 0
+    site.confirm_switches()
     assert len(set(devices(site).values())) == 1
 
 
@@ -269,6 +271,7 @@ def test_an_anonymous_volume_is_kept_by_the_printed_line(site, settings, name):
     line = re.search(r"volumes = \[.*?\]", site.err)[0]
     assert line == f'volumes = ["{ANONYMOUS}:/data"]'
     assert deploy(site, settings.replace(DATA, "") + line, name) == 0
+    site.confirm_switches()
     assert "n1" in devices(site).values()
 
 
