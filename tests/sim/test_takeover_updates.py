@@ -149,12 +149,22 @@ def test_revision_stops_a_takeover_on_a_device_that_never_had_an_assignment(chan
     assert site.running() == []
 
 
-def test_replica_that_no_longer_fails_over_stops_on_the_device_that_took_it_over() -> None:
+def test_taken_over_replica_that_no_longer_fails_over_waits_for_the_switch() -> None:
+    """The edit needs a layout switch, which only the hub can order. A bundle changes nothing."""
     site = Site()
     site.deploy(workloads=(generators.fake_workload("web", "none", 1),))
     site.import_bundle(site.taker)
     site.run(5)
-    assert site.taker not in dict(site.running())
+    assert site.running() == [(site.taker, 1)]
+    site.world.network.restore_links(site.uplinks)
+    site.nodes[site.first].boot()
+    site.run(60)
+    assert site.running() == [(site.taker, 2)]
+    *earlier, last = (each for each in site.world.container_runs if each.slot == SLOT)
+    assert all(each.ended_at <= last.began_at for each in earlier)
+    assert {each.version for each in earlier} == {1}
+    violations = site.world.monitor.violations
+    assert not violations
 
 
 @pytest.mark.parametrize("mode", ["available", "strict"])
