@@ -359,7 +359,14 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     def _has_moved(self, spec: UnitSpec, slot: str) -> bool:
         """Return whether a replica may have had data on another device."""
-        if self.agent.assigned[slot].term <= 1 or not spec.uses_data(slot):
+        term = self.agent.assigned[slot].term
+        if term <= 1 or not spec.uses_data(slot):
+            return False
+        # A new member of a `strict` group shares the term of the older ones.
+        assignment = self.agent.ledger.assignment
+        places = assignment.replicas if assignment else ()
+        from_hub = {each.slot: each.term for each in places if each.slot in spec.workloads}
+        if from_hub.get(slot) == 1 and term <= max(from_hub.values()):
             return False
         return bool(spec.backup_slot) or self._restore_permit(slot) is None
 
