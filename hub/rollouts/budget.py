@@ -31,6 +31,8 @@ The order of updates:
   replicas of its own workload.
 - A workload that no earlier wave has tested is updated on one device, until it has passed there.
 - With ``group_by = "site"``, only one device per site is updated at a time.
+- A site's layout switch is one update of all its changed replicas. The unchanged ones get the
+  revision with them: they do not begin the switch, cost nothing and are no canaries.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -45,7 +47,7 @@ from edge.rollout import strategies, waves
 from edge.rollout.admission import Admission
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import lot
-from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope
+from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope, changed_or_all
 from hub.rollouts.workload_canaries import WorkloadCanaries
 
 
@@ -246,14 +248,14 @@ def _select(
     canaries = WorkloadCanaries(inputs)
     ignored = inputs.memory.ignored_replica_ids
     is_first = True
-    for units in _update_groups(scope, candidates):
+    for units, updated in _update_groups(inputs, candidates):
         members = {each.slot for each in units}
         needed = {slot for each in units for slot in each.needs} - members - starting
         if not needed.isdisjoint(awaited):
             continue
-        if any(canaries.must_wait(each) and not each.is_stuck for each in units):
+        if any(canaries.must_wait(each) and not each.is_stuck for each in updated):
             continue
-        counted = [each for each in units if not _is_exempt(each, ignored)]
+        counted = [each for each in updated if not _is_exempt(each, ignored)]
         # Replicas that are already down cost nothing, or unhealthy ones would wait for ever.
         costs = sum(each.slot not in unavailable for each in counted)
         is_repair = not members.isdisjoint(may_repair)
@@ -261,7 +263,7 @@ def _select(
         is_alone = (is_repair or len(units) > 1) and is_idle and is_first
         if not counted:
             starting |= members
-            canaries.add(units)
+            canaries.add(updated)
             continue
         unit = counted[0]
         # Two unhealthy replicas must not wait for each other.
@@ -269,27 +271,43 @@ def _select(
         blocker = admission.site_blocker(unit.site, unit.node, waits_for_down=waits_for_down)
         if (is_alone or admission.has_room(costs)) and not blocker:
             starting |= members
-            canaries.add(units)
+            canaries.add(updated)
             admission.admit(unit.site, unit.node, costs)
             is_first = False
     return frozenset(starting)
 
 
 def _update_groups(
-    scope: RolloutScope, candidates: Iterable[RolloutReplica]
-) -> Iterator[list[RolloutReplica]]:
-    """Yield the replicas in update order: each ``together`` group as one list, others singly.
+    inputs: RolloutInput, candidates: Iterable[RolloutReplica]
+) -> Iterator[tuple[Sequence[RolloutReplica], Sequence[RolloutReplica]]]:
+    """Yield the replicas that get the revision at once, and those of them that count as updated.
 
-    A group that is larger than the disruption limits allow is updated while no other replica is.
+    Each ``together`` group and each switching site is one group, and other replicas go singly. A
+    group that is larger than the disruption limits allow is updated while no other replica is.
     """
+    scope = inputs.scope
+    switching = {} if inputs.memory.is_rollback else scope.replicas_by_switching_site
     groups: dict[str, list[RolloutReplica]] = {}
     # Devices with new values go first, so that a change to one site does not wait for all the
     # devices that it leaves unchanged.
     first = {unit.node for unit in scope.units if unit.has_new_values}
+    starters = {e.slot for units in switching.values() for e in _switch_starters(units)}
     for unit in sorted(candidates, key=lambda each: (each.node not in first, _order(scope, each))):
-        place = colocation.colocation_group_key(unit.slot) if scope.together else unit.slot
-        groups.setdefault(place, []).append(unit)
-    yield from groups.values()
+        if unit.site not in switching:
+            place = colocation.colocation_group_key(unit.slot) if scope.together else unit.slot
+            groups.setdefault(place, []).append(unit)
+        elif unit.slot in starters:
+            groups.setdefault(unit.site, switching[unit.site])
+    for place, units in groups.items():
+        yield units, changed_or_all(units) if place in switching else units
+
+
+def _switch_starters(units: Sequence[RolloutReplica]) -> Sequence[RolloutReplica]:
+    """Return the replicas of a switching site whose turn begins the switch.
+
+    If all changed ones are offline, the others stand for them, so that ``--now`` takes effect.
+    """
+    return changed_or_all([unit for unit in units if unit.online])
 
 
 def _admission(inputs: RolloutInput, usage: _BudgetUsage, down: set[str]) -> Admission:

@@ -34,7 +34,8 @@ def select_replicas_to_catch_up(inputs: RolloutInput, *, is_updating: bool) -> U
         due.clear()
     times = delays.WindowTimes(rollout=inputs.rollout, now=inputs.now)
     units = tuple(
-        replace(e, proved=e.has_passed_target, bad=e.has_failed_target) for e in scope.units
+        replace(e, proved=e.has_passed_target, bad=e.has_failed_target, is_switching_site=False)
+        for e in scope.units
     )
     starts = [(e, times.earliest_update_time(e)) for e in units if e.slot in due]
     ready = [unit for unit, at in starts if at == inputs.now and unit.site not in excluded]

@@ -1,7 +1,7 @@
 """Connects a rollout to the sites that must switch their layout to get its revision.
 
-The rollout sees the replicas where the new revision would place them, and selects them as usual.
-The first that it selects at a site whose gate is open begins the switch of that whole site
+The rollout sees the replicas where the new revision would place them, and selects those of such a
+site together (`hub.rollouts.budget`). If the site's gate is open, that begins its switch
 (`hub.placement.switches`).
 """
 
@@ -11,6 +11,7 @@ from hub.placement.moves import SiteKey
 from hub.placement.switches import Turns
 from hub.rollouts.delays import WindowTimes
 from hub.rollouts.manager import RolloutState
+from hub.rollouts.models import changed_or_all
 
 
 def find_turns(keys: list[SiteKey], states: Mapping[str, RolloutState], now: float) -> Turns:
@@ -31,7 +32,12 @@ def _reached(state: RolloutState, sites: set[str]) -> set[str]:
     if state.is_rollback:  # a site that is behind the rollback target catches up in its window
         behind = (e for e in units if e.is_behind(state.scope.fallback))
         return sites - {e.site for e in behind if versions[e.slot] != state.scope.fallback}
-    selected = {unit.site for unit in units if versions[unit.slot] == state.scope.version}
+    # An unchanged replica may bring the revision along from another site.
+    selected = {
+        site
+        for site, own in state.scope.replicas_by_switching_site.items()
+        if any(versions[unit.slot] == state.scope.version for unit in changed_or_all(own))
+    }
     emptied = sites - {unit.site for unit in units}
     return selected | emptied if state.step.memory.verdict == "done" else selected
 

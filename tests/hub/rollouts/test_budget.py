@@ -248,3 +248,27 @@ def test_update_that_has_started_is_not_withdrawn_from_an_offline_unit() -> None
     decision = forward(updating("n9", online=False), unit("n1"), changing={"n9": -500.0})
     assert not decision.withdrawn
     assert "n9" in decision.changing
+
+
+def switching(name: str, site: str, **changes: Any) -> RolloutReplica:
+    return unit(name, site=site, is_switching_site=True, **changes)
+
+
+def test_switch_costs_all_changed_replicas_and_no_unchanged_one() -> None:
+    front = switching("front", "a", is_unchanged=True)
+    db = switching("db", "a")
+    assert forward(updating("x"), front, db).starting == {"front", "db"}
+    assert not forward(updating("x"), front, db, switching("till", "a")).starting
+
+
+def test_switch_that_exceeds_the_limits_runs_alone() -> None:
+    units = [switching(f"{site}{number}", site) for site in "ab" for number in range(3)]
+    assert forward(*units).starting in ({"a0", "a1", "a2"}, {"b0", "b1", "b2"})
+
+
+def test_unchanged_replica_begins_a_switch_only_if_no_changed_one_is_online() -> None:
+    front = switching("front", "a", is_unchanged=True)
+    inputs = rollout_input(front, switching("db", "a"))
+    assert not budget.select_replicas_to_update(inputs, [front]).starting
+    assert forward(front, switching("db", "a", online=False)).starting == {"front", "db"}
+    assert forward(front).starting == {"front"}
