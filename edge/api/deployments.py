@@ -91,9 +91,9 @@ class SwitchRow(Struct, frozen=True, kw_only=True):
     code: Annotated[
         str,
         doc(
-            "before the switch: `held`, `offline`, `outdated`, `unschedulable`, `preparing`, "
-            "`turn`, `window`, `busy` or `copies`; during it: `switching`, or `blocked` by a "
-            "silent device"
+            "before the switch: `held`, `offline`, `needed` (an offline device without which the "
+            "new replicas cannot start), `outdated`, `unschedulable`, `preparing`, `turn`, "
+            "`window`, `busy` or `copies`; during it: `switching`, or `blocked` by a silent device"
         ),
     ]
     reason: Annotated[str, doc("what the site waits for, as a phrase that follows its name")] = ""

@@ -59,7 +59,7 @@ def check_switches(rows: FleetRows) -> Iterator[Problem]:
         for row in (each for each in rollout.switches if each.code != switches.TURN):
             subject = Subject(f"{name} at {row.site}", site=row.site, deployment=name)
             summary = f"layout switch of {name}: site {row.site} {row.reason}"
-            remedy = rollout_status.SWITCH_REMEDIES.get(row.code)
+            remedy = rollout_status.switch_remedy(row.code, rollout.switches)
             if remedy is None:
                 advice = f"edgectl rollout status {name}"
                 yield Problem(Kind.SWITCH_PENDING, subject, "notice", summary, advice)

@@ -13,6 +13,8 @@ SOURCES_MAX = 64
 
 # What a site waits for before its switch, besides `conditions.DELAY_HOLDS`.
 HELD = "held"
+NEEDED = "needed"
+"""As `OFFLINE`, but the new replicas cannot start without the device, so ``--now`` is no remedy."""
 OFFLINE = "offline"
 OUTDATED = "outdated"
 PREPARING = "preparing"

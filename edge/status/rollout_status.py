@@ -22,10 +22,11 @@ ROLLBACK_PHASES = ROLLED_BACK_PHASES | {"going-back"}
 REPAIR_ADVICE = "bring the device back, or switch it off and run `edgectl node revoke`"
 SWITCH_REMEDIES = {
     switches.OFFLINE: f"{REPAIR_ADVICE}; `edgectl deploy --now` switches without it",
+    switches.NEEDED: REPAIR_ADVICE,
     switches.HELD: "end the hold with `edgectl rollout hold --off`",
     switches.OUTDATED: "upgrade the device with `edgectl upgrade`, and let its trial end",
     switches.UNSCHEDULABLE: "`edgectl plan FILE` shows why; correct that, and deploy again",
-    switches.BLOCKED: REPAIR_ADVICE,
+    switches.BLOCKED: f"{REPAIR_ADVICE}; `edgectl rollout undo` takes the edit back",
 }
 """The codes with which a site's layout switch waits for an operator, and what to do."""
 
@@ -46,13 +47,23 @@ def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
     return problem, f"edgectl rollout {action} {rollout.name}"
 
 
+def switch_remedy(code: str, rows: Iterable[SwitchRow]) -> str | None:
+    """Return the remedy for one of a deployment's waits (``rows``); None if it ends by itself.
+
+    ``--now`` applies to all sites, so it is not offered if it would cause an outage at any of them.
+    """
+    if code == switches.OFFLINE and any(each.code == switches.NEEDED for each in rows):
+        return REPAIR_ADVICE
+    return SWITCH_REMEDIES.get(code)
+
+
 def describe_switches(rows: Iterable[SwitchRow]) -> list[str]:
     """Return what sites wait for in a layout switch, and the remedies. Equal waits share a line."""
     waits = [each for each in rows if each.code != switches.TURN]
     by_reason = names_by_reason((each.site, each.reason) for each in waits)
     lines = (f"site {join_truncated(sites)} {reason}" for reason, sites in by_reason.items())
-    codes = sorted({each.code for each in waits} & SWITCH_REMEDIES.keys())
-    return [*islice(lines, MAX_SITES_IN_DETAIL), *(SWITCH_REMEDIES[code] for code in codes)]
+    remedies = (switch_remedy(code, waits) for code in sorted({each.code for each in waits}))
+    return [*islice(lines, MAX_SITES_IN_DETAIL), *dict.fromkeys(filter(None, remedies))]
 
 
 def stuck_rollback_advice(rollout: RolloutRow) -> str:

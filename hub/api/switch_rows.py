@@ -3,16 +3,16 @@
 from collections.abc import Mapping, Sequence
 
 from edge.api.deployments import SwitchRow
-from edge.model.switches import BLOCKED, OFFLINE, SWITCHING, TURN, Switch
+from edge.model.switches import BLOCKED, NEEDED, SWITCHING, TURN, Switch
 from edge.names import NodeName
 from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
 from hub.placement.moves import SiteKey
-from hub.placement.site_revisions import layout_status
+from hub.placement.site_revisions import has_finished, has_stopped, is_blocked
 from hub.placement.switch_gate import SiteWait
-from hub.placement.switches import Switches, has_finished, has_stopped
+from hub.placement.switches import Switches
 
-SITE_OFFLINE = SiteWait(OFFLINE, "waits until its devices are back")
+SITE_OFFLINE = SiteWait(NEEDED, "waits until its devices are back")
 
 
 def switch_rows(
@@ -49,8 +49,7 @@ def _barrier_wait(switch: Switch, devices: Sequence[DeviceStatus]) -> SiteWait |
         return SITE_OFFLINE if is_unstarted else None
     if running and not any(each.is_working for each in running):
         names = join_truncated(each.name for each in running)
-        statuses = (layout_status(e, switch.deployment) for e in unfinished if e.is_working)
-        if any(each and each.is_awaiting_leases for each in statuses):
+        if not is_blocked(switch, devices):
             return SiteWait(SWITCHING, f"waits until the old leases of {names} have expired")
         return SiteWait(BLOCKED, f"cannot start its new replicas until {names} is back, or revoked")
     return SiteWait(SWITCHING, "is stopping its old replicas")

@@ -68,6 +68,26 @@ def layout_status(device: DeviceStatus, name: str) -> LayoutStatus | None:
     return next((each for each in statuses if each.deployment == name), None)
 
 
+def has_stopped(device: DeviceStatus, switch: Switch) -> bool:
+    status = layout_status(device, switch.deployment)
+    return status is not None and status.number == switch.number and not status.is_stopping
+
+
+def has_finished(device: DeviceStatus, switch: Switch) -> bool:
+    status = layout_status(device, switch.deployment)
+    return status is not None and has_stopped(device, switch) and not status.is_waiting
+
+
+def is_blocked(switch: Switch, devices: Collection[DeviceStatus]) -> bool:
+    """Return whether a switch's new replicas wait until a silent device is back or revoked."""
+    running = [each for each in devices if not has_stopped(each, switch)]
+    if not running or any(each.is_working for each in running):
+        return False
+    waiting = (each for each in devices if each.is_working and not has_finished(each, switch))
+    statuses = [layout_status(each, switch.deployment) for each in waiting]
+    return bool(statuses) and not any(each and each.is_awaiting_leases for each in statuses)
+
+
 def find_sites(
     statuses: Mapping[NodeName, DeviceStatus],
     assignments: Mapping[str, Assignment],

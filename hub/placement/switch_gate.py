@@ -8,9 +8,10 @@ The old replicas of a site stop all at once, so the gate opens only if the new o
 - Every device has answered the hub's notice (`Upcoming`): it has the revision, its images and its
   secrets, its update window is open, and none of its changed replicas is busy.
 
-A rollback, ``--now`` and an edit that only adds or only removes workloads skip these checks. No
-switch begins at a site with a device that runs 0.6.0 or is on trial. A held site switches only to
-the revision of its hold, and never together with other sites.
+A rollback, ``--now`` and an edit that only adds or only removes workloads skip these checks. So
+does a site whose last switch is blocked, because it is down already. No switch begins at a site
+with a device that runs 0.6.0 or is on trial. A held site switches only to the revision of its hold,
+and never together with other sites.
 """
 
 from collections.abc import Container, Iterable, Iterator, Mapping
@@ -19,7 +20,7 @@ from msgspec import Struct, field
 
 from edge.documents import Assignment, Deployment, schemas
 from edge.model import conditions
-from edge.model.switches import HELD, OFFLINE, OUTDATED, PREPARING, TURN, UNSCHEDULABLE
+from edge.model.switches import HELD, NEEDED, OFFLINE, OUTDATED, PREPARING, TURN, UNSCHEDULABLE
 from edge.names import NodeName, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Placement, layouts
 from edge.placement.layouts import LayoutChange
@@ -27,7 +28,7 @@ from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import ANY_SITE, SiteKey
-from hub.placement.site_revisions import Site, find_blocking, layout_status
+from hub.placement.site_revisions import Site, find_blocking, is_blocked, layout_status
 
 
 class SiteWait(Struct, frozen=True, order=True):
@@ -40,7 +41,7 @@ class SiteWait(Struct, frozen=True, order=True):
     @property
     def needs_operator(self) -> bool:
         """Return whether a device must be repaired, revoked or upgraded, or a hold must end."""
-        return self.code in {HELD, OFFLINE, OUTDATED}
+        return self.code in {HELD, NEEDED, OFFLINE, OUTDATED}
 
 
 WAITS_FOR_TURN = SiteWait(TURN, "waits for its turn in the rollout")
@@ -116,6 +117,9 @@ def skips_gate(inputs: GateInput, name: str, site: str) -> bool:
         return True
     if not (inputs.sites[site].assigned.get(name) or inputs.is_joint((name, site))):
         return True  # nothing serves there
+    listed = inputs.sites[site].switches.get(name)
+    if listed and is_blocked(listed, inputs.sites[site].devices):
+        return True
     sources = {own.version, *inputs.sites[site].revisions_in_use(name)}
     return inputs.change(name, site, sources).is_one_sided
 
@@ -129,12 +133,16 @@ def _waits(
         release = schemas.OLDEST_RELEASE
         yield SiteWait(OUTDATED, f"waits until {names} has finished its upgrade from {release}")
     if any(device.device in inputs.last and inputs.last[device.device].ahead for device in devices):
-        yield SiteWait(OFFLINE, "waits until its devices connect after their offline bundle")
+        yield SiteWait(NEEDED, "waits until its devices connect after their offline bundle")
     if skips_gate(inputs, name, site):
         return
-    if names := join_truncated(e.name for e in devices if not e.is_working):
-        yield SiteWait(OFFLINE, f"waits until {names} is back, or revoked")
     change = inputs.change(name, site, inputs.sites[site].revisions_in_use(name))
+    if silent := [each for each in devices if not each.is_working]:
+        owned = (each for device in silent for each in _workloads_on(inputs, name, device))
+        blocked = change.blocked_workloads(owned)
+        code = NEEDED if blocked or len(silent) == len(devices) else OFFLINE
+        names = join_truncated(each.name for each in silent)
+        yield SiteWait(code, f"waits until {names} is back, or revoked")
     starting = {row.name for row in change.starting}
     unschedulable = unplaced.get(key, set()) | unplaced.get((name, ANY_SITE), set())
     if names := join_truncated(sorted(unschedulable & starting)):
@@ -143,6 +151,12 @@ def _waits(
         yield from _unsettled(inputs, name, device)
     answers = (_answer(device, inputs.target(name, site)) for device in devices)
     yield from sorted(filter(None, answers), key=lambda e: e.code not in conditions.DELAY_HOLDS)
+
+
+def _workloads_on(inputs: GateInput, name: str, device: DeviceStatus) -> Iterator[str]:
+    """Yield the workloads of a deployment that a device reports or is assigned."""
+    for replicas in (device.replicas, device.assigned_replicas(inputs.last)):
+        yield from (each.workload for each in replicas if each.deployment == name)
 
 
 def _unsettled(inputs: GateInput, name: str, device: DeviceStatus) -> Iterator[SiteWait]:

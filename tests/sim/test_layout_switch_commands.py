@@ -25,6 +25,7 @@ from tests.sim.commands import (
     deploy,
     last_output,
     run,
+    warnings,
     write,
 )
 
@@ -223,6 +224,110 @@ def test_barrier_that_waits_for_a_device_is_an_outage(world, settings) -> None:
     assert run(world, "rollout watch shop --timeout 3m") == ExitCode.OK
     assert running(world)
     assert not is_downgrade_refused()
+
+
+@pytest.mark.parametrize("failover", ["available", "none"])
+def test_now_is_not_offered_if_the_new_replicas_need_the_device(world, failover) -> None:
+    assert deploy(world, {"web": WEB | {"failover": failover}}) == ExitCode.OK
+    if failover == "none":
+        (lost,) = running(world.run_for(20)).values()
+        world.nodes[lost].cut_power()
+        world.run_for(40)
+    else:
+        lost = lose_idle_device(world)
+    strict = {"web": WEB | {"failover": "strict"}}
+    assert deploy(world, strict, "--timeout 10s") == ExitCode.TIMED_OUT
+    assert "without --now" not in warnings(world)
+    assert "web at site a down" in warnings(world)
+    assert lost in last_error(world)
+    assert "--now" not in last_error(world)
+    assert [e["code"] for e in output_json(world, "rollout status shop")["switches"]] == ["needed"]
+    assert not any("--now" in each.advice for each in diagnosis.current_problems())
+
+    assert deploy(world, strict, "--now --timeout 20s") == ExitCode.TIMED_OUT
+    assert f"down until {lost}" in warnings(world)
+    assert "--now" not in warnings(world)
+    assert not running(world)
+
+
+@two_sites
+def test_now_is_not_offered_for_one_site_if_another_needs_its_device(world) -> None:
+    assert deploy(world, {"web": WEB | {"failover": "none"}}) == ExitCode.OK
+    lose_idle_device(world)
+    world.nodes[running(world)["shop/web~b"]].cut_power()
+    assert deploy(world.run_for(40), {"web": WEB}, "--timeout 10s") == ExitCode.TIMED_OUT
+    assert "--now" not in last_error(world)
+    codes = [each["code"] for each in output_json(world, "rollout status shop")["switches"]]
+    assert codes == ["offline", "needed"]
+    assert not any("--now" in each.advice for each in diagnosis.current_problems())
+
+
+@with_and_without_rollout
+@pytest.mark.parametrize("web", [WEB, DB | {"failover": "available"}], ids=["stateless", "data"])
+def test_undo_ends_the_outage_of_a_blocked_switch(world, settings, web) -> None:
+    assert deploy(world, {"web": web}, **settings) == ExitCode.OK
+    lost = lose_idle_device(world)
+    strict = {"web": web | {"failover": "strict"}}
+    assert deploy(world, strict, "--now --timeout 20s", **settings) == ExitCode.TIMED_OUT
+    assert "rollout undo" in last_error(world)
+    assert not running(world)
+    assert run(world, "rollout undo shop --yes --timeout 30s") == ExitCode.OK
+    assert lost not in warnings(world)
+    assert running(world).keys() == {"shop/web~a"}
+    world.nodes[lost].boot()
+    world.run_for(30)
+    assert [each.version for each in world.container_runs if each.is_running] == [3]
+    assert not output_json(world, "rollout status shop")["switches"]
+
+
+@two_sites
+@pytest.mark.parametrize("is_held", [True, False], ids=["held", "waiting"])
+def test_stop_names_what_a_site_with_another_layout_keeps_running(world, is_held) -> None:
+    assert deploy(world, {"db": DB, "web": WEB}) == ExitCode.OK
+    if is_held:
+        assert run(world, "rollout hold shop --site a --yes") == ExitCode.OK
+    else:
+        lose_idle_device(world)
+    deploy(world, {"store": DB, "web": WEB}, "--timeout 30s")
+    assert run(world, "stop shop/web --yes") == ExitCode.OK
+    assert "layout" not in warnings(world)
+    assert run(world, "stop shop/store --yes") == ExitCode.OK
+    assert running(world).keys() == {"shop/db~a"}
+    assert all(each in warnings(world) for each in ("site a", "running db"))
+    assert run(world, "stop shop/db --yes") == ExitCode.OK
+    assert "same program" not in warnings(world)
+    assert not running(world)
+
+
+def test_deploy_warns_that_a_rename_starts_a_stopped_workload(world) -> None:
+    assert deploy(world, {"db": DB, "web": WEB}) == ExitCode.OK
+    assert run(world, "stop shop/db --yes") == ExitCode.OK
+    assert "edgectl stop" not in str(plan(world, {"web": WEB})["warnings"])
+    assert deploy(world, {"store": DB, "web": WEB}) == ExitCode.OK
+    assert all(each in warnings(world) for each in ("db was stopped", "starts store"))
+    assert "shop/store~a" in running(world)
+
+
+@pytest.mark.parametrize("option", ["", "--site a"], ids=["everywhere", "site"])
+def test_end_of_a_hold_warns_that_a_rename_starts_a_stopped_workload(world, option) -> None:
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    assert run(world, "rollout hold shop --site a --yes") == ExitCode.OK
+    assert deploy(world, {"store": DB}) == ExitCode.OK
+    assert run(world, f"stop shop/db --yes {option}") == ExitCode.OK
+    assert "starts store" in warnings(world)
+    assert run(world, "rollout hold shop --site a --off --yes") == ExitCode.OK
+    assert all(each in warnings(world) for each in ("db was stopped", "starts store"))
+    assert running(world).keys() == {"shop/store~a"}
+
+
+@two_sites
+def test_end_of_a_hold_names_the_device_that_the_site_waits_for(world) -> None:
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    assert run(world, "rollout hold shop --site a --yes") == ExitCode.OK
+    assert deploy(world, {"store": DB}) == ExitCode.OK
+    lost = lose_idle_device(world)
+    assert run(world, "rollout hold shop --site a --off --yes --timeout 15s") == ExitCode.TIMED_OUT
+    assert all(each in last_error(world) for each in (lost, "node revoke"))
 
 
 def is_downgrade_refused() -> bool:

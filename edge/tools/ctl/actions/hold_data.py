@@ -20,7 +20,7 @@ def check_data(
 
     ``change`` has the site's revision before and after the order.
     """
-    old, new = (_fetch_revision(fleet, order.name, each) for each in change)
+    old, new = (fetch_revision(fleet, order.name, each) for each in change)
     if old is None or new is None or old.version == new.version:
         return []
     request = DeployRequest(
@@ -46,7 +46,7 @@ def check_data(
     return refusal.format_consequences(separations)
 
 
-def _fetch_revision(fleet: Fleet, name: str, number: int) -> Deployment | None:
+def fetch_revision(fleet: Fleet, name: str, number: int) -> Deployment | None:
     newest = fleet.snapshot.require_deployment(name)
     if number == newest.version:
         return newest

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow
 from edge.documents import Control, Deployment, SiteStop, schemas
+from edge.documents.operator_signed import ALL_SITES
 from edge.errors import ConfigError, TrustError
 from edge.model.substitution import workload_at_site
 from edge.names import matches_site
@@ -14,7 +15,7 @@ from edge.rollout.replacement import can_keep_container
 from edge.rollout.waves import wave_of
 from edge.tools.ctl.actions import hold_data
 from edge.tools.ctl.deploy.planning import site_stops
-from edge.tools.ctl.deploy.revisions import wave_resolution
+from edge.tools.ctl.deploy.revisions import stopped_sites, wave_resolution
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import not_found
@@ -66,9 +67,26 @@ def prepare(  # noqa: PLR0913 - one parameter for each option
         source = held_at or _running_revision(fleet, current, site)
         change = (source, revision or current.effective.version)
         warnings += hold_data.check_data(fleet, order, change, problem, leaves_data=leaves_data)
+        warnings += _restart_warnings(fleet, order, change)
     is_lapsed = before and authority.lapsed_signers(fleet.ledger, order.stream, fleet.now())
     is_new = revision != held_at or bool(is_lapsed)
     return PreparedHold(current=current, order=order, is_new=is_new, warnings=tuple(warnings))
+
+
+def _restart_warnings(fleet: Fleet, order: SiteStop, change: tuple[int, int]) -> Iterator[str]:
+    """Warn of the stopped workloads that may start as a site goes from one revision to another."""
+    old, new = (hold_data.fetch_revision(fleet, order.name, each) for each in change)
+    if old is None or new is None:
+        return
+    stops = site_stops.fetch_stops(fleet.snapshot, order.name)
+    orders = [each for site, each in stops.items() if site in {order.site, ALL_SITES}]
+    stopped = stopped_sites.stopped_by(orders, old)
+    still_stopped = stopped_sites.stopped_by(orders, new)
+    action = f"revision {new.version}"
+    if names := join_truncated(sorted((stopped - still_stopped) & new.workloads_by_name.keys())):
+        yield f"{names} was stopped with `edgectl stop`; {action} starts it at site {order.site}"
+    if warning := stopped_sites.describe_renamed_stop(old, new, stopped, still_stopped, action):
+        yield warning
 
 
 def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:

@@ -12,7 +12,7 @@ from edge.status.rollout_status import ROLLBACK_PHASES
 from edge.tools.ctl.deploy import pipeline, submission
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.deploy.planning import planner
-from edge.tools.ctl.deploy.previews import builder, impact
+from edge.tools.ctl.deploy.previews import builder, impact, switch_plan
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.tools.ctl.deploy.previews.separations import refusal
 from edge.tools.ctl.deploy.revisions import overrides, undo
@@ -148,6 +148,7 @@ def _with_emergency_plan(draft: PreparedDeploy) -> PreparedDeploy:
 
     The preview then shows a single wave and no update window. The revision itself is unchanged.
     """
+    draft = replace(draft, plan=switch_plan.skip_gates(draft.plan))
     if (rollout := draft.deployment.rollout) is None:
         return draft
     after = replace(draft.deployment, rollout=replace(rollout, waves=(EVERY_DEVICE,), window=None))

@@ -77,7 +77,8 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool, verb: str = 
     newest = fleet.snapshot.require_deployment(deployment_of(target))
     fleet.require_permitted(newest.name, problem)
     running = _running_revisions(fleet, newest) if site == ALL_SITES else (newest,)
-    deployment = _with_all_workloads(*running, newest, *old_revisions.fetch_held(fleet, newest))
+    revisions = (*running, newest, *old_revisions.fetch_held(fleet, newest))
+    deployment = _with_all_workloads(*revisions)
     if held := _held_revision(fleet, newest, site):
         deployment = replace(newest, workloads=held.workloads)
     selected = {each.name for each in targets.matching_workloads(deployment, target)}
@@ -108,6 +109,8 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool, verb: str = 
     warnings = [
         *(_stop_warnings(newest, document, devices) if is_stop else _start_warnings(inactive))
     ]
+    if is_stop and name:
+        warnings += _other_layout_warnings(fleet, revisions, document, name)
     if before and before.counts and not is_verified:
         warnings.append("the counts of `edgectl scale` cannot be verified, so this ends them")
     lapsed = authority.lapsed_signers(fleet.ledger, document.stream, fleet.now())
@@ -209,6 +212,41 @@ def _stop_warnings(newest: Deployment, stop: SiteStop, devices: list[NodeRow]) -
     if any(wave_of(newest.name, rollout, each.name, each.site) == 0 for each in devices):
         advice = f"deploy {newest.name} as an operator to choose another"
         yield f"{stop.site} is the canary of deploy keys, whose releases may stall; {advice}"
+
+
+def _other_layout_warnings(
+    fleet: Fleet, revisions: Sequence[Deployment], stop: SiteStop, name: str
+) -> Iterator[str]:
+    """Warn of the sites that may run the stopped workload under another name, now or later.
+
+    ``revisions`` are those in use, beginning with the one in effect.
+    """
+    own = next((each for each in revisions if name in each.workloads_by_name), None)
+    if own is None:
+        return
+    rows = [row for row in fleet.snapshot.replicas(stop.name) if row.node and row.wanted]
+    covered = {row.site for row in rows if row.workload == name}
+    others = [
+        row
+        for row in rows
+        if stop.site in {ALL_SITES, row.site} and row.site not in covered
+        if row.workload not in own.workloads_by_name
+        if not (stop.stops(row.slot) or conditions.is_stopped(row))
+    ]
+    effective = revisions[0]
+    if workloads := join_truncated(sorted({row.workload for row in others})):
+        places = join_truncated(sorted({row.site for row in others}))
+        problem = (
+            f"site {places} runs another layout, without {name}, and keeps running {workloads}"
+        )
+        yield f"{problem}; if that is the same program, stop it too, or the whole deployment"
+    elif name not in effective.workloads_by_name:
+        added = effective.workloads_by_name.keys() - own.workloads_by_name.keys()
+        if later := join_truncated(sorted(each for each in added if not stop.includes(each))):
+            problem = (
+                f"revision {effective.version} has no {name}, and starts {later} where it arrives"
+            )
+            yield f"{problem}; if that is the same program, stop it too, or the whole deployment"
 
 
 def _start_warnings(inactive: list[str]) -> Iterator[str]:

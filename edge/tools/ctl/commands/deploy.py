@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 
 import click
+lazy from msgspec.structs import replace
 
 from edge.tools.ctl import options
 from edge.tools.ctl.commands.shared import input_files
@@ -26,7 +27,7 @@ lazy from edge.tools.ctl.commands.shared import confirmation
 lazy from edge.tools.ctl.compose.selection import ComposeOptions
 lazy from edge.tools.ctl.deploy import submission
 lazy from edge.tools.ctl.deploy.loading import deployed_lookup, manifests
-lazy from edge.tools.ctl.deploy.previews import network_policy
+lazy from edge.tools.ctl.deploy.previews import network_policy, switch_plan
 lazy from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 lazy from edge.tools.ctl.fleet import countersigning
 lazy from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
@@ -150,6 +151,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         if is_now:
             nodes = (each.node for each in draft.plan.changes)
             emergencies.require_support(fleet, draft.deployment, nodes)
+            draft = replace(draft, plan=switch_plan.skip_gates(draft.plan))
         else:
             submission.check_can_wait_while_busy(draft)
         confirmation.confirm_data_location(

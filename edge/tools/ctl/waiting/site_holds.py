@@ -8,7 +8,7 @@ from edge.api.deployments import RolloutRow, Status
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import SiteStop
 from edge.model import conditions
-from edge.status.rollout_status import ROLLBACK_PHASES
+from edge.status.rollout_status import ROLLBACK_PHASES, describe_switches
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.ctl.rollout.all_at_once import MAX_RESTARTS_BEFORE_FAILURE
@@ -86,8 +86,11 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
         if pending and rollout and self._is_delayed(rollout):
             watch = f"`edgectl rollout status {order.name}`"
             return Progress("done", notices=[f"site {order.site} updates later; see {watch}"])
+        if not pending:
+            return Progress("done")
+        waits = describe_switches(each for each in status.switches if each.site == order.site)
         lines = [f"{e.replica} on {e.node or '-'}: {e.state} {e.reason}".rstrip() for e in pending]
-        return Progress("running" if pending else "done", lines=lines)
+        return Progress("running", lines=[*waits, *lines])
 
     def _is_settled(self, row: ReplicaRow, revision: int) -> bool:
         if not row.revision == row.wanted == revision:

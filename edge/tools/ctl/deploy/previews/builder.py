@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from edge.documents import Deployment, SiteNetwork
 from edge.model import Workload
+from edge.model.switches import BLOCKED
 from edge.names import workload_of
 from edge.status import rollout_status
 from edge.status.revision_diff import diff_revisions
@@ -54,7 +55,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = make_deploy_plan(before, deployment, planned.placement, planned.current_nodes, older)
     plan = mark_kept_containers(plan, before, deployment, older, impact_input.nodes)
     rows = request.expected_status(fleet.snapshot)
-    plan = switch_plan.add_switches(plan, impact_input, planned.in_use, planned.updated_replicas)
+    plan = _add_switches(fleet, plan, impact_input, planned)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input)
@@ -104,6 +105,18 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         stops=stops,
         uploader=request.uploader,
     )
+
+
+def _add_switches(
+    fleet: Fleet, plan: DeployPlan, inputs: ImpactInput, planned: PlannedRevision
+) -> DeployPlan:
+    """Add the layout switches. A site whose last switch is blocked waits for no offline device."""
+    plan = switch_plan.add_switches(plan, inputs, planned.in_use, planned.updated_replicas)
+    if not any(each.offline for each in plan.switches):
+        return plan
+    status, _ = fleet.hub.status(plan.name)
+    rows = status.switches if status else ()
+    return switch_plan.skip_gates(plan, {each.site for each in rows if each.code == BLOCKED})
 
 
 def _unschedulable(plan: DeployPlan, planned: PlannedRevision) -> tuple[str, ...]:

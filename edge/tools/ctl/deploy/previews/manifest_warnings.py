@@ -57,6 +57,7 @@ def _warnings(
     yield from (each.text for each in notices if each.kind == "plan-warning")
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
     yield from _ended_override_warnings(fleet, draft)
+    yield from _renamed_stop_warnings(fleet, draft)
     yield from _unasked_busy_probes(draft)
     against_running = replace(draft.impact_input, before=draft.running)
     yield from typos.find_likely_typos(against_running)
@@ -126,6 +127,17 @@ def _ended_override_warnings(fleet: Fleet, draft: PreparedDeploy) -> Iterator[st
         if name in new:
             restored = overrides.describe_replicas(new[name])
             yield f"{name} {override}; deploying restores the file's value ({restored})"
+
+
+def _renamed_stop_warnings(fleet: Fleet, draft: PreparedDeploy) -> Iterator[str]:
+    """Warn if the deploy may start a stopped workload under a new name."""
+    new = draft.deployment
+    order = fleet.ledger.fleet_order(new.name) if draft.ending_order else None
+    warnings = set()
+    for old in filter(None, (draft.before, draft.running)):
+        stopped = set(overrides.stopped_workloads(old, order))
+        warnings.add(stopped_sites.describe_renamed_stop(old, new, stopped, set(), "deploying"))
+    yield from sorted(filter(None, warnings))
 
 
 def _unasked_busy_probes(draft: PreparedDeploy) -> Iterator[str]:

@@ -60,6 +60,10 @@ class SiteSwitch(msgspec.Struct, frozen=True, kw_only=True):
     """Whether all sites switch together."""
     offline: tuple[str, ...] = ()
     """The offline or sick devices that the site will wait for."""
+    blocked: tuple[str, ...] = ()
+    """The new workloads that cannot start without those devices."""
+    skips_gate: bool = False
+    """Whether the site stops its old replicas without waiting for those devices."""
     outdated: tuple[str, ...] = ()
     """The devices that must finish an upgrade first."""
 

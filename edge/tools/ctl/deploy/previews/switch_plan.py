@@ -1,6 +1,6 @@
 """Predicts the layout switches of a deploy (`edge.placement.layouts`), and describes them."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
 from msgspec.structs import replace
@@ -25,9 +25,12 @@ def add_switches(
     after = inputs.after
     revisions = {each.version: each for each in in_use if each.version != after.version}
     assigned: dict[str, set[int]] = {}
+    silent_workloads: dict[str, set[str]] = {}
     for row in replicas:
         if row.deployment == after.name and row.site and row.wanted in revisions:
             assigned.setdefault(row.site, set()).add(row.wanted)
+            if row.node in inputs.unavailable:
+                silent_workloads.setdefault(row.site, set()).add(row.workload)
     devices: dict[str, list[NodeView]] = {}
     for node in (each for each in inputs.nodes.values() if each.ready and each.schema):
         devices.setdefault(node.site, []).append(node)
@@ -49,7 +52,12 @@ def add_switches(
     sources = {version for site in changes for version in assigned[site]}
     is_joint = any(layouts.spans_sites(revisions[each], after) for each in sources)
     switches = tuple(
-        _site_switch(site, change, devices.get(site, ()), inputs, is_joint=is_joint)
+        replace(
+            _site_switch(
+                site, change, devices.get(site, ()), inputs, silent_workloads.get(site, ())
+            ),
+            is_joint=is_joint,
+        )
         for site, change in changes.items()
     )
     marked = tuple(_mark(each, changes, inputs.nodes) for each in plan.changes)
@@ -61,18 +69,26 @@ def _site_switch(
     change: LayoutChange,
     devices: Sequence[NodeView],
     inputs: ImpactInput,
-    *,
-    is_joint: bool,
+    silent_workloads: Iterable[str],
 ) -> SiteSwitch:
-    offline = (each.name for each in devices if each.name in inputs.unavailable)
+    offline = [each.name for each in devices if each.name in inputs.unavailable]
     return SiteSwitch(
         site=site,
         stops=tuple(sorted({row.name for row in change.stopping})),
         starts=tuple(sorted({row.name for row in change.starting})),
-        is_joint=is_joint,
         offline=() if change.is_one_sided else tuple(sorted(offline)),
+        blocked=tuple(sorted(change.blocked_workloads(silent_workloads))) if offline else (),
         outdated=tuple(sorted(e.name for e in devices if e.schema < layouts.SWITCH_SCHEMA)),
     )
+
+
+def skip_gates(plan: DeployPlan, sites: Container[str] | None = None) -> DeployPlan:
+    """Return a plan in which these sites, or all as with ``--now``, wait for no offline device."""
+    switches = (
+        replace(each, skips_gate=True) if sites is None or each.site in sites else each
+        for each in plan.switches
+    )
+    return replace(plan, switches=tuple(switches))
 
 
 def _mark(
@@ -90,10 +106,27 @@ def describe_switches(switches: Sequence[SiteSwitch]) -> Iterator[str]:
     """Yield what stops at which sites, and then which of them will wait."""
     for effect, sites in names_by_reason((e.site, _describe_effect(e)) for e in switches).items():
         yield f"layout switch at {join_truncated(sites)}: {effect}"
-    if offline := _list_waiting((each.site, each.offline) for each in switches):
-        yield f"warning: without --now, {offline} is back or revoked"
+    yield from _offline_warnings(switches)
     if outdated := _list_waiting((each.site, each.outdated) for each in switches):
         yield f"warning: {outdated} has finished its upgrade from {schemas.OLDEST_RELEASE}"
+
+
+def _offline_warnings(switches: Sequence[SiteSwitch]) -> Iterator[str]:
+    waiting = [each for each in switches if not each.skips_gate]
+    if offline := _list_waiting((each.site, each.offline) for each in waiting):
+        if blocked := _list_blocked(waiting):
+            risk = f"--now would leave {blocked} down until then"
+            yield f"warning: {offline} is back or revoked; {risk}"
+        else:
+            yield f"warning: without --now, {offline} is back or revoked"
+    stopping = [each for each in switches if each.skips_gate and each.blocked]
+    if devices := join_truncated(name for each in stopping for name in each.offline):
+        yield f"warning: {_list_blocked(stopping)} will be down until {devices} is back or revoked"
+
+
+def _list_blocked(switches: Sequence[SiteSwitch]) -> str:
+    names = join_truncated(sorted({name for each in switches for name in each.blocked}))
+    return names and f"{names} at site {join_truncated(e.site for e in switches if e.blocked)}"
 
 
 def _describe_effect(switch: SiteSwitch) -> str:

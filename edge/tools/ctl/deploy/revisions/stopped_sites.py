@@ -1,6 +1,6 @@
 """Which workloads `edgectl stop` and `start` leave stopped, at one site or at all."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from edge.documents import Deployment, SiteStop
 from edge.documents.operator_signed import ALL_SITES, ALL_WORKLOADS
@@ -91,6 +91,30 @@ def revision_problem(before: Deployment, after: Deployment, stop: SiteStop) -> s
         if dependants := _running_dependants(new, stopped, name):
             return f"{dependants} needs {name}, which is stopped{place}"
     return ""
+
+
+def stopped_by(orders: Iterable[SiteStop], revision: Deployment) -> set[str]:
+    """Return the workloads that are stopped in a revision, or by any of these orders."""
+    stopped = set(overrides.stopped_workloads(revision))
+    for order in (each for each in orders if each.applies_to(revision.version)):
+        stopped.update(filter(order.includes, stoppable_workloads(revision, order.site)))
+    return stopped
+
+
+def describe_renamed_stop(
+    old: Deployment, new: Deployment, stopped: set[str], still_stopped: set[str], action: str
+) -> str:
+    """Return a warning if a stopped workload of ``old`` may start under a name of ``new``, or "".
+
+    ``still_stopped`` are the stopped workloads of ``new``. ``action`` is what replaces ``old``.
+    """
+    gone = join_truncated(sorted(stopped - new.workloads_by_name.keys()))
+    active = {each.name for each in new.workloads if is_active(each)} - still_stopped
+    added = join_truncated(sorted(active - old.workloads_by_name.keys()))
+    if not (gone and added):
+        return ""
+    effect = f"{action} starts {added}, which may be the same program under another name"
+    return f"{gone} was stopped with `edgectl stop`; {effect}"
 
 
 def describe_overrides(order: SiteStop | None, revision: Deployment) -> dict[str, str]:
