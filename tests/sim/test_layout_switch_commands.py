@@ -358,7 +358,7 @@ def test_rename_waits_for_a_busy_replica(world, settings) -> None:
     db = DB | {"busy": {"tcp": ":81", "at_most": "5m", "updates": True}}
     assert deploy(world, {"db": db | {"env": {"SIM_BUSY": "1"}}}) == ExitCode.OK
     code = deploy(world.run_for(20), {"store": db}, **settings)
-    assert code == (ExitCode.OK if settings else ExitCode.TIMED_OUT)  # as for any busy update
+    assert code == ExitCode.TIMED_OUT  # no site has tested the revision
     assert "busy" in last_output(world)
     assert running(world).keys() == {"shop/db~a"}
     assert "site a" in output_json(world, "status")["rollouts"][0]["detail"]

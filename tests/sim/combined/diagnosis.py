@@ -36,6 +36,7 @@ KINDS_BY_CAUSE = {
         Kind.ROLLOUT_FAILED,
         Kind.ROLLOUT_INCOMPLETE,
         Kind.ROLLBACK_INCOMPLETE,
+        Kind.SWITCH_WAITING,
     },
 }
 
