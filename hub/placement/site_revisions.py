@@ -118,7 +118,10 @@ def _add_device(site: Site, device: DeviceStatus, assignments: Mapping[str, Assi
             site.numbered.add(place.deployment)
     layouts_reported = device.report.layouts if device.report else ()
     stated = [(each.deployment, each.revision) for each in layouts_reported]
-    running = [(e.deployment, e.version) for e in device.replicas if e.state != "stopping"]
+    # After a deletion, no layout is stated, and only a switch can wait for the stopping replicas.
+    switched = {name for name, _ in stated}
+    replicas = (e for e in device.replicas if e.state != "stopping" or e.deployment not in switched)
+    running = [(each.deployment, each.version) for each in replicas]
     for name, version in (*stated, *running):
         if name not in site.switches:
             site.reported.setdefault(name, set()).add(version)
