@@ -90,6 +90,9 @@ class Allowance(StrEnum):
     # Safety
     STARTS_EMPTY = "a replica without `replicate` has left its data (guides/volumes.md#placement)"
     BLUE_GREEN_VOLUME = "blue and green share a volume (reference/manifest.md#rollout-rules)"
+    HELD_ON_OLDER = (
+        "a site is held on an older revision (guides/customers.md#hold-a-site-on-a-revision)"
+    )
     JUST_RESUMED = (
         "a device has resumed (concepts/strict-mode.md#when-a-strict-replica-can-run-twice)"
     )

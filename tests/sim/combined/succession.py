@@ -100,7 +100,7 @@ def _has_just_resumed(overlap: invariants.SplitBrain) -> bool:
 
 
 def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
-    """Check a starting container. Only a reported rollback gives it a later revision's data."""
+    """Check a starting container. Only a rollback or a hold gives it a later revision's data."""
     workload = facts.workload(run)
     writes = facts.simulation.oracle.writes
     for volume, mounted in facts.simulation.nodes[run.node].mounted_volumes(run).items():
@@ -115,11 +115,19 @@ def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
         is_rollback = any(_rolls_back_to(each, run.started_in) for each in allowed)
         if is_rollback or facts.has_content(last, own):
             continue
-        if not facts.is_excused(
-            {Allowance.BLUE_GREEN_VOLUME: _is_blue_green(facts.revision(last))}
-        ):
+        excuses = {
+            Allowance.BLUE_GREEN_VOLUME: _is_blue_green(facts.revision(last)),
+            Allowance.HELD_ON_OLDER: _is_held_revision(facts, run),
+        }
+        if not facts.is_excused(excuses):
             opened = f"{describe(run)} opened {volume} at {run.began_at:.1f} s"
             yield f"{Rule.OLD_REVISION}: {opened}, after {describe(last)}"
+
+
+def _is_held_revision(facts: Facts, run: ContainerRun) -> bool:
+    """Return whether a container starts in the revision on which its site is held."""
+    holds = facts.holds.current(deployment_of(run.slot))
+    return holds.get(facts.devices[run.node].site) == run.started_in
 
 
 def _keeps_new_program(facts: Facts, failed: Deployment, writer: ContainerRun) -> bool:
