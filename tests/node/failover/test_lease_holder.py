@@ -154,3 +154,16 @@ def test_false_claim_with_a_vote_takes_nothing_from_an_owner_that_runs(term: int
     vote_for(machine, HOLDER, term)
     after(machine, site(claim(OTHER, 10), claim(HOLDER, term)), 100.1, 200.0)
     assert owner(machine) == (OTHER, 10)
+
+
+@pytest.mark.parametrize(("is_granted", "expected_term"), [(True, 11), (False, 10)])
+def test_only_lease_holder_outbids_the_plan_for_its_term(is_granted, expected_term) -> None:
+    """The hub has recorded the loser of a simultaneous takeover, and needs a higher term."""
+    machine, number = taking_over()
+    if is_granted:
+        machine.receive(OTHER, LeaseGranted(SLOT, 10, number), NOW)
+    inputs = site(holder="dead", planned={SLOT: (OTHER, 10)})
+    machine.step(inputs, NOW)
+    outcome = machine.step(inputs, NOW + 0.1)
+    assert outcome.owned[SLOT] == expected_term
+    assert (SLOT in outcome.leases) == is_granted
