@@ -129,7 +129,9 @@ class DowntimeMonitor:
         ]
         revisions = [facts.revision(run), *self._superseded(run), *recent, facts.newest[name]]
         requests = []
-        for revision in {e.version: e for e in map(self._in_force, revisions)}.values():
+        for revision in {
+            e.version: e for e in (self._in_force(r, run) for r in revisions)
+        }.values():
             if self._waits_at_gate(run, revision):
                 continue
             same = [each for each in facts.slots(revision) if is_same_replica(facts, run, *each)]
@@ -160,9 +162,13 @@ class DowntimeMonitor:
         superseded = [each for each in later if is_superseded(each.version, newest)]
         return [] if superseded and facts.is_rolled_out(newest) else superseded
 
-    def _in_force(self, revision: Deployment) -> Deployment:
-        fallback = self._facts.fallback(revision)
-        return fallback if fallback and self._facts.is_rolled_back(revision) else revision
+    def _in_force(self, revision: Deployment, run: ContainerRun) -> Deployment:
+        facts = self._facts
+        if (fallback := facts.fallback(revision)) is None:
+            return revision
+        is_switch = switches.is_switch(facts, fallback, revision, run.node)
+        is_left = is_switch and switches.left_at(facts, revision, run.node) <= facts.now
+        return fallback if is_left or facts.is_rolled_back(revision) else revision
 
     def _check_outage(self, replica: _Replica, requests: list[_Request]) -> None:
         facts = self._facts

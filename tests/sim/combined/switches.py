@@ -82,13 +82,14 @@ def _breaks_order(
         is_successor = program(facts.workload(running)) == program(facts.workload(started))
         is_replaced = is_successor and running.slot not in dict(facts.slots(new))
         may_overlap = facts.workload(started).order == "start-first"
-        is_exclusive = running.is_strict or (_row(facts, started).has_state and not may_overlap)
+        has_volumes = bool(_row(facts, started).volumes) and not may_overlap
+        is_exclusive = running.is_strict or started.is_strict or has_volumes
         is_same = is_exclusive and (is_replaced or running.slot == started.slot)
         return running.node == started.node and has_new_rows and is_same
     if running.node == started.node:
         return True
     # A device that has missed the switch goes on with the layout that its site has left.
-    may_be_left = new.version < old.version or _left_at(facts, new, started.node) <= at
+    may_be_left = new.version < old.version or left_at(facts, new, started.node) <= at
     has_missed_switch = may_be_left and may_outlast_switch(facts, started, old, at)
     return not (has_missed_switch or may_outlast_switch(facts, running, new, at))
 
@@ -132,12 +133,12 @@ def _has_rollback(facts: Facts, left: Deployment, run: ContainerRun) -> bool:
     """Return whether the hub has rolled back this revision, or a later one past it."""
     later = (each for each in facts.history(left.name) if each.version >= left.version)
     return any(
-        each.fallback < left.version and _left_at(facts, each, run.node) <= run.began_at
+        each.fallback < left.version and left_at(facts, each, run.node) <= run.began_at
         for each in later
     )
 
 
-def _left_at(facts: Facts, revision: Deployment, device: str) -> float:
+def left_at(facts: Facts, revision: Deployment, device: str) -> float:
     """Return from when a device's site may go back from a revision, or infinity.
 
     In a rollout that pauses, that needs a failure at a site that has switched together with it.
