@@ -60,6 +60,10 @@ class LayoutStatus(Value, frozen=True):
     """The site's revision."""
     number: Counter = 0
     """The last switch that the device has accepted."""
+    first: Counter = 0
+    """The revision of that switch."""
+    newest: Counter = 0
+    """The newest revision at that time. The device needs a switch to any other one up to it."""
     is_stopping: bool = False
     """Whether containers from before that switch may still run on the device."""
     is_waiting: bool = False

@@ -159,7 +159,8 @@ def find_lagging(
         for name in targets.keys() & {*site.assigned, *site.reported, *site.switches}:
             target = held.get((name, site.name), targets[name])
             versions = site.revisions_in_use(name) - {target.version}
-            if any(differences.needs_switch(site, each, target) for each in versions):
+            differs = any(differences.needs_switch(site, each, target) for each in versions)
+            if differs or _precedes_last_switch(site, target):
                 lagging[name, site.name] = _site_revision(site, name, history)
     by_revision = {(e.name, e.version): e for key, e in lagging.items() if key not in held}
     by_revision |= {(e.name, e.version): e for e in find_blocking(targets, held, sites).values()}
@@ -170,6 +171,15 @@ def find_lagging(
         if layouts.spans_sites(revision, targets[name]) and not is_late:
             lagging[name, ANY_SITE] = revision
     return lagging
+
+
+def _precedes_last_switch(site: Site, target: Deployment) -> bool:
+    """Return whether a site's devices count a revision as another layout, whatever its own is."""
+    if switch := site.switches.get(target.name):
+        return switch.revision != target.version <= switch.newest
+    statuses = filter(None, (layout_status(each, target.name) for each in site.devices))
+    last = max(statuses, key=lambda each: each.number, default=None)
+    return last is not None and last.first != target.version <= last.newest
 
 
 def find_blocking(

@@ -209,6 +209,8 @@ class SwitchBarrier(Struct):
                 deployment=name,
                 revision=record.revision,
                 number=record.number,
+                first=record.first,
+                newest=record.newest,
                 is_stopping=not progress.is_stopped,
                 is_waiting=not progress.is_finished,
                 is_awaiting_leases=name in self._awaiting_leases,
