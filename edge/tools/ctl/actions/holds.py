@@ -22,7 +22,7 @@ from edge.tools.ctl.output.exits import not_found
 from edge.tools.ctl.rollout import current_revision, old_revisions
 from edge.tools.ctl.rollout.current_revision import CurrentRevision
 from edge.tools.ctl.waiting import loop
-from edge.tools.ctl.waiting.site_holds import HoldApplied, HoldRows
+from edge.tools.ctl.waiting.site_holds import HoldApplied, HoldRows, is_being_replaced
 from edge.trust import authority
 from edge.util.text_utils import join_truncated
 
@@ -215,5 +215,5 @@ def submit(fleet: Fleet, prepared: PreparedHold, timeout: float | None) -> None:
         rollout = None if order.held_at else hub.get_rollout_with_encrypted_logs(name)
         return HoldRows(nodes=nodes, status=hub.status(name)[0], rollout=rollout)
 
-    unchanged = {(row.slot, row.revision) for row in before}
+    unchanged = {(row.slot, row.revision) for row in before if not is_being_replaced(row)}
     loop.wait(HoldApplied(order=stored[0], unchanged=unchanged), loop.periodic(fetch), timeout)

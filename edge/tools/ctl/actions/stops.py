@@ -315,6 +315,7 @@ def _wait_for_start(
         stop=order,
         workloads=prepared.workloads,
         verb=f"scaled to {prepared.count}" if prepared.count else "started",
+        counts=order.counts if prepared.count else None,
         other_stops=prepared.other_stops,
         allow_unplaced=allow_unplaced,
         known_failures={each.slot for each in before.failures},

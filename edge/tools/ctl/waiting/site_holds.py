@@ -46,7 +46,8 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
         if names := join_truncated(each.name for each in behind if each.reporting):
             return Progress("running", lines=[f"waiting for {names} to confirm {self.subject}"])
         result = self._check_replicas(status, replicas, rows.rollout)
-        if result.state == "done" and (names := join_truncated(each.name for each in behind)):
+        offline = {each.name for each in behind} | self._lost_while_updating(replicas)
+        if result.state == "done" and (names := join_truncated(sorted(offline))):
             effect = f"{self.subject} is accepted, and applies when it reconnects"
             problem = f"{names} is offline, and cannot confirm; {effect}"
             return Progress("failed", problem, exit_code=ExitCode.TIMED_OUT)
@@ -66,6 +67,15 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
             or (row.site == order.site and row.reporting and stream in row.held)
             if row.state != "revoked" and row.held.get(order.stream, 0) < order.version
         ]
+
+    def _lost_while_updating(self, replicas: Sequence[ReplicaRow]) -> set[str]:
+        """Return the offline devices of the replicas that the order still had to update."""
+        offline = (e for e in replicas if e.state == "unknown" and not conditions.is_stopped(e))
+        return {
+            row.node
+            for row in offline
+            if row.revision != row.wanted or (row.slot, row.revision) not in self.unchanged
+        }
 
     def _check_replicas(
         self, status: Status, replicas: Sequence[ReplicaRow], rollout: RolloutRow | None
@@ -95,7 +105,11 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
     def _is_settled(self, row: ReplicaRow, revision: int) -> bool:
         if not row.revision == row.wanted == revision:
             return False
-        return row.healthy or conditions.is_stopped(row) or (row.slot, revision) in self.unchanged
+        if conditions.is_stopped(row):
+            return True
+        return not is_being_replaced(row) and (
+            row.healthy or (row.slot, revision) in self.unchanged
+        )
 
     def _is_delayed(self, rollout: RolloutRow) -> bool:
         own = [unit for unit in rollout.units if unit.site == self.order.site]
@@ -109,6 +123,11 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
     def subject(self) -> str:
         action = "the hold" if self.order.held_at else "the end of the hold"
         return f"{action} of {self.order.name} at site {self.order.site}"
+
+
+def is_being_replaced(row: ReplicaRow) -> bool:
+    """Return whether a replica's old container still runs, whatever revision it reports."""
+    return row.old_running or row.state == "stopping"
 
 
 def _has_failed(row: ReplicaRow, revision: int) -> bool:

@@ -35,6 +35,18 @@ class OrderStep(RevisionStep, kw_only=True):
     """The workloads that the command changes."""
     stop: SiteStop
     """The site's newest order, which may be that of a later command."""
+    counts: Mapping[str, int] | None = None
+    """The counts of the order that `edgectl scale` has signed; None for another command."""
+
+    def _check_counts(self) -> Progress | None:
+        """Return the final result if a later command has replaced the counts of `edgectl scale`."""
+        if self.counts is None:
+            return None
+        if self.stop.until:
+            return self._superseded_by(self.stop.until)
+        if any(self.stop.counts.get(each) != self.counts.get(each) for each in self.workloads):
+            return self._superseded(f"{self._target} was scaled")
+        return None
 
     def _superseded(self, cause: str) -> Progress:
         return Progress("superseded", f"cannot finish {self.subject}: {cause} meanwhile")
@@ -162,14 +174,10 @@ class SurplusRemoved(OrderStep, kw_only=True):
     """Waits until no device runs more replicas of a workload than `edgectl scale` has set."""
 
     count: int
-    counts: Mapping[str, int]
-    """The counts of the order that the command has signed."""
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
-        if self.stop.until:
-            return self._superseded_by(self.stop.until)
-        if any(self.stop.counts.get(each) != self.counts.get(each) for each in self.workloads):
-            return self._superseded(f"{self._target} was scaled")
+        if superseded := self._check_counts():
+            return superseded
         own = (row for row in rows.status.replicas if row.workload in self.workloads)
         surplus = [row for row in own if _replica_number(row.slot) > self.count]
         if not drain_status.is_fully_deleted(surplus):
@@ -204,7 +212,7 @@ class SiteStarted(OrderStep, kw_only=True):
             return self._superseded(f"{self.deployment.name} was deleted")
         if stopped := sorted(filter(self.stop.includes, self.workloads)):
             return self._superseded(f"{join_truncated(stopped)} was stopped")
-        return self._check_replicas(rows)
+        return self._check_counts() or self._check_replicas(rows)
 
     def _check_replicas(self, rows: DeploymentRows) -> Progress:
         replicas = [
@@ -230,7 +238,8 @@ class SiteStarted(OrderStep, kw_only=True):
         pending = [e for e in online if e not in started or not (e.healthy or self._is_idle_job(e))]
         pending += [each for each in replicas if not each.node and each.slot not in unplaced]
         if pending:
-            return _still_waiting(pending)
+            waiting = _still_waiting(pending)
+            return replace(waiting, lines=[*self._explain_fleet_stop(pending), *waiting.lines])
         missing = [each.replica for each in replicas if not each.node]
         if self.site == ALL_SITES:
             unmatched = (each.workload for each in rows.status.unplaced if not each.slot)
@@ -247,8 +256,18 @@ class SiteStarted(OrderStep, kw_only=True):
         return replace(self._end(replicas, self.verb), notices=warnings)
 
     def _stays_stopped(self, row: ReplicaRow) -> bool:
+        """Return whether another order stops a replica, and no deploy has ended that order."""
         site = row.site or site_and_number(row.slot)[0]
-        return is_stopped_at(self.other_stops, site, row.slot, row.revision or row.wanted)
+        stops = {key: stop for key, stop in self.other_stops.items() if not stop.until}
+        return is_stopped_at(stops, site, row.slot, row.revision or row.wanted)
+
+    def _explain_fleet_stop(self, pending: list[ReplicaRow]) -> list[str]:
+        """Explain the wait of a site that lacks the revision which ends a stop at all sites."""
+        stop = self.other_stops.get(ALL_SITES)
+        if not (stop and any(stop.stops(row.slot, row.revision) for row in pending)):
+            return []
+        cause = f"the stop at all sites lasts until site {self.site} has revision {stop.until}"
+        return [f"{cause}; `edgectl start {stop.name}` without --site ends it now"]
 
     def _new_failures(self, status: Status, replicas: list[ReplicaRow]) -> str:
         """Describe the failures of these replicas that were not yet known when the start began.
@@ -273,7 +292,8 @@ class SiteStarted(OrderStep, kw_only=True):
 
     @property
     def subject(self) -> str:
-        return f"the start of {self._target}{self._place}"
+        action = "start" if self.counts is None else "scaling"
+        return f"the {action} of {self._target}{self._place}"
 
     @property
     def default_timeout(self) -> float:
