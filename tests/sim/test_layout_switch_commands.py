@@ -30,7 +30,7 @@ from tests.sim.commands import (
 )
 
 world = commands.world
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 two_sites = pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True, ids=[""])
 with_and_without_rollout = pytest.mark.parametrize(
     "settings", [{}, {"rollout": ROLLOUT}], ids=["plain", "rollout"]
@@ -378,7 +378,6 @@ def test_no_switch_begins_beside_a_device_of_0_6_0_even_with_now(world) -> None:
     assert [(e.slot, e.is_running) for e in world.container_runs] == [("shop/db~a", True)]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("world", [{"a": 4}], indirect=True, ids=[""])
 def test_site_that_has_waited_for_an_hour_is_drained_and_replaces_a_device(world) -> None:
     agent = SERVICE | {"every": "*"}

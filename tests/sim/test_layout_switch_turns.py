@@ -8,7 +8,7 @@ from tests.sim import commands
 from tests.sim.commands import CRASH, REPLICATED, SERVICE, deploy, run
 
 world = commands.world
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 DB = REPLICATED | {"failover": "strict", "every": "site"}
 WEB = SERVICE | {"every": "site"}
 AGENT = SERVICE | {"every": "*"}
