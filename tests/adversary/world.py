@@ -57,7 +57,8 @@ def digest(data: bytes) -> str:
     """Return the digest of an envelope's document, by DSSE's own protocol.md."""
     parts = json.loads(data)
     kind, text = parts["payloadType"].encode(), parts["payload"]
-    body = base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
+    # A mutation may insert "+" or "/", about which the URL-safe decoder warns.
+    body = base64.b64decode(text.replace("-", "+").replace("_", "/") + "=" * (-len(text) % 4))
     signed = b"DSSEv1 %d %s %d %s" % (len(kind), kind, len(body), body)
     return "sha256:" + hashlib.sha256(signed).hexdigest()
 
