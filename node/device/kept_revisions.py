@@ -8,7 +8,7 @@ from edge.trust import Ledger
 
 
 def revisions_to_keep(ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> set[tuple[str, int]]:
-    """Return the newest revisions, the running ones and their rollback targets."""
+    """Return the revisions to keep on disk: the newest, those in use, and rollback targets."""
     revisions = {(place.deployment, place.version) for place in places}
     for stream, head in ledger.heads.items():
         kind, _, name = stream.partition("/")

@@ -172,7 +172,7 @@ class SwitchBarrier(Struct):
         return is_fenced and record.at_layout(revision) != revision
 
     def _site_revision(self, slot: str) -> int:
-        """Return the site's revision under which a local replica's container may run."""
+        """Return the revision for a lease request: the old one until the old containers stop."""
         record = self.agent.layouts.records.get(deployment_of(slot))
         if record is None:
             return 0

@@ -199,7 +199,7 @@ def wait_for_deploy(
         switched=draft.plan.switched_workloads,
     )
     if (order := draft.ending_order) and not draft.plan.is_new_version:
-        # The revision alone cannot tell the reports from before and after the deploy apart.
+        # The revision is unchanged, so only the order shows that a report is from after the deploy.
         names = frozenset(draft.deployment.workloads_by_name)
         timeout = watch.wait_for_receipt(fleet.hub, order, names, timeout)
         steps.insert(0, site_stops.OrderEnded(deployment=draft.deployment, stops=draft.stops))
