@@ -20,8 +20,8 @@ SUBSCRIBERS_MAX = 500
 
 Each holds one connection, or two with a proxy in front.
 """
-KEEPALIVE_EVENT = b": nothing new\n\n"
-"""A server-sent comment, sent periodically so that hub and browser notice a dead connection."""
+SYNCED_EVENT = b"event: synced\ndata: the page\n\n"
+"""Ends each update, also an empty one, so that hub and browser notice a dead connection."""
 
 PAGE_DELETED_SSE_EVENT = b"event: gone\ndata: the page\n\n"
 """The server-sent event that tells a browser that the object on its page was deleted."""
@@ -59,7 +59,7 @@ class LivePage:
     def sse_events_since(self, generation: int) -> bytes:
         """Return SSE events for the HTML elements changed after render number ``generation``."""
         new = (element for at, element in self.parts.values() if at > generation)
-        return b"".join(format_sse(element) for element in new) or KEEPALIVE_EVENT
+        return b"".join(format_sse(element) for element in new) + SYNCED_EVENT
 
     def _changed_in(self, name: str, element: str) -> int:
         at, before = self.parts.get(name, (0, ""))

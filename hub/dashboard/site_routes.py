@@ -58,7 +58,7 @@ class SiteRoutes(Struct, frozen=True):
         if alerts and "*" not in request.state.series:
             active = tuple(map(redaction.redact_alert, alerts.alerts))
             alerts = Alerts(alerts=active, ended=tuple(map(redaction.redact_alert, alerts.ended)))
-        html = site_link.render_page(site_link.build_page(snapshot, site, alerts, clock.now), clock)
+        html = site_link.render_page(site_link.build_page(snapshot, site, alerts, clock), clock)
         rows = self.charts.site_rows(site, snapshot, request.state.series)
         section = await self.charts.load(links.site_page_path(site), query, snapshot, rows)
         html = html.replace(METRICS_PLACEHOLDER, section)

@@ -13,7 +13,7 @@ from edge import health, trust
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubRow
 from edge.api.nodes import VoucherRow
-from edge.health import FleetRows, Problem
+from edge.health import FleetRows, Kind, Problem
 from edge.health.addresses import SiteAddress, list_addresses
 from hub.api import health_rows, rollout_rows
 from hub.dashboard.model import deployments, devices, failures, jobs, replicas
@@ -82,6 +82,21 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     """Whether the viewer is an operator, who may see each site's values, and notes."""
 
     @property
+    def lacks_broker(self) -> bool:
+        return any(each.kind is Kind.BROKER_UNREACHABLE for each in self.problems)
+
+    @property
+    def write_failed_at(self) -> float:
+        """Return since when the hub cannot store changes, or 0.0 if it can."""
+        failures = (e for e in self.extras.alerts if e.kind == "hub-write-failed")
+        return min((e.began_at for e in failures if not e.is_resolving), default=0.0)
+
+    @property
+    def is_stale(self) -> bool:
+        """Return whether all states may be out of date, as `edgectl status` does."""
+        return bool(self.lacks_broker or self.write_failed_at or self.recovering)
+
+    @property
     def alerting_sites(self) -> set[str]:
         """Return the sites with an alert that needs attention, whatever their devices' states."""
         active = (e for e in self.extras.alerts if not (e.is_resolving or e.is_advisory))
@@ -91,6 +106,10 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     def pending_devices(self) -> tuple[DeviceSummary, ...]:
         """Return the devices that run nothing until they are approved."""
         return tuple(each for each in self.devices.values() if each.state == "pending")
+
+    def site_devices(self, site: str) -> list[DeviceSummary]:
+        """Return a site's devices, except revoked ones."""
+        return [e for e in self.devices.values() if e.site == site and e.state != "revoked"]
 
 
 def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> DashboardSnapshot:

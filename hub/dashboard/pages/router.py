@@ -3,7 +3,7 @@
 Rendering has no side effects: the same fleet snapshot and time give the same page.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -11,12 +11,13 @@ from msgspec import Struct
 from edge.util.text_utils import closest_match, to_single_line
 from edge.web import pages as web
 from hub.dashboard.model.badges import DEVICE_FILTER_LABELS
+from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.replicas import REPLICA_LABELS
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages import deployment, enrol, events, filters, fleet, node, site
 from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.pages.rendering import HTTP_NOT_FOUND, HTTP_OK, RenderedPage, render
-from hub.dashboard.parts import headline
+from hub.dashboard.parts import freshness
 from hub.dashboard.parts.times import TimeFormatter
 
 WALL_ROLLOUTS_MAX = 3
@@ -60,7 +61,7 @@ def render_page(
 
 def _fleet(request: PageRequest, _name: str) -> RenderedPage:
     page = fleet.build_page(request.snapshot, request.filters, request.clock)
-    title = f"{page.headline.tab} · {request.snapshot.fleet}"
+    title = _tab(request, page.headline.tab, request.snapshot.fleet)
     return _in_layout(request, "fleet.html", "Fleet", title=title, page=page)
 
 
@@ -68,8 +69,8 @@ def _node(request: PageRequest, name: str) -> RenderedPage:
     page = node.build_page(request.snapshot, name, request.clock)
     if page is None:
         return _missing(request, name, request.snapshot.devices, "nodes")
-    title = f"{page.device.state} · {name}"
-    return _in_layout(request, "node.html", "Fleet", title=title, page=page)
+    title = _tab(request, page.device.state, name)
+    return _in_layout(request, "node.html", "Fleet", [page.device], title=title, page=page)
 
 
 def _site(request: PageRequest, name: str) -> RenderedPage:
@@ -77,8 +78,9 @@ def _site(request: PageRequest, name: str) -> RenderedPage:
     if page is None:
         sites = {each.site for each in request.snapshot.devices.values()}
         return _missing(request, name, sites, "sites")
-    title = f"{page.tab} · {name}"
-    return _in_layout(request, "site.html", "Fleet", title=title, page=page)
+    title = _tab(request, page.tab, name)
+    devices = request.snapshot.site_devices(name)
+    return _in_layout(request, "site.html", "Fleet", devices, title=title, page=page)
 
 
 def _deployment(request: PageRequest, name: str) -> RenderedPage:
@@ -86,8 +88,10 @@ def _deployment(request: PageRequest, name: str) -> RenderedPage:
     if page is None:
         known = (each.name for each in request.snapshot.deployments)
         return _missing(request, name, known, "deployments")
-    title = f"{page.tab} · {name} {page.row.version}"
-    return _in_layout(request, "deployment.html", "Rollouts", title=title, page=page)
+    title = _tab(request, page.tab, f"{name} {page.row.version}")
+    hosts = {e.row.node for e in request.snapshot.replicas.values() if e.row.deployment == name}
+    devices = [each for each in request.snapshot.devices.values() if each.name in hosts]
+    return _in_layout(request, "deployment.html", "Rollouts", devices, title=title, page=page)
 
 
 def _metrics(request: PageRequest, _name: str) -> RenderedPage:
@@ -127,12 +131,24 @@ def _missing(request: PageRequest, name: str, known: Iterable[str], kind: str) -
     return _in_layout(request, "not_found.html", "", stream="", **values)
 
 
-def _in_layout(request: PageRequest, template: str, here: str, **values: object) -> RenderedPage:
+def _tab(request: PageRequest, state: str, name: str) -> str:
+    return f"{'stale' if request.snapshot.is_stale else state} · {name}"
+
+
+def _in_layout(
+    request: PageRequest,
+    template: str,
+    here: str,
+    devices: Sequence[DeviceSummary] = (),
+    **values: object,
+) -> RenderedPage:
     """Render a template inside the shared page layout.
 
     ``here`` names the menu entry to highlight. It is empty for the "not found" page.
+    ``devices`` are those that the page describes, unless it is about the whole fleet.
     """
     snapshot = request.snapshot
+    sources = devices or tuple(snapshot.devices.values())
     layout = {
         "badge_labels": BADGE_LABELS,
         "is_wall": False,
@@ -145,7 +161,8 @@ def _in_layout(request: PageRequest, template: str, here: str, **values: object)
         "path": request.path,
         "here": here,
         "menu": _menu(snapshot),
-        "notices": headline.missing_data_banners(snapshot, request.clock.now),
+        "notices": freshness.list_banners(snapshot, request.clock, sources),
+        "is_stale": snapshot.is_stale,
         "stream": f"{web.LIVE_PREFIX}{request.path}{request.filters.query_string()}",
     }
     return render(template, {**layout, **values}, HTTP_OK if here else HTTP_NOT_FOUND)

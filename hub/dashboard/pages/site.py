@@ -62,8 +62,7 @@ class SitePage(Struct, frozen=True, kw_only=True):
 
 def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> SitePage | None:
     """Build a site's page, or return None if the site has no devices."""
-    here = (each for each in snapshot.devices.values() if each.site == name)
-    devices = [each for each in here if each.state != "revoked"]
+    devices = snapshot.site_devices(name)
     if not devices:
         return None
     badges = count_badges(each.badge for each in devices)

@@ -16,7 +16,8 @@ from hub.dashboard.model.badges import DEVICE_BADGES, Badge
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.rendering import render
-from hub.dashboard.parts import headline
+from hub.dashboard.parts import freshness
+from hub.dashboard.parts.freshness import WarningBanner
 from hub.dashboard.parts.times import TimeFormatter
 
 DEVICE_STATES: dict[Badge, str] = {
@@ -49,16 +50,19 @@ class SiteLinkPage(Struct, frozen=True, kw_only=True):
     replicas: Sequence[StatusRow]
     alerts: Sequence[AlertRow]
     ended: Sequence[AlertRow]
+    banners: Sequence[WarningBanner]
+    as_of: float
+    """When the page's data was last current; 0.0 if that is unknown."""
     is_complete: bool
-    """False while the hub has yet to learn the devices' states or to check the site's alerts."""
+    """False while the hub does not know the devices' states, or has yet to check the alerts."""
 
 
 def build_page(
-    snapshot: DashboardSnapshot, site: str, alerts: Alerts | None, now: float
+    snapshot: DashboardSnapshot, site: str, alerts: Alerts | None, clock: TimeFormatter
 ) -> SiteLinkPage:
     """Build a site's share page. ``alerts`` are the site's, or None before the first check."""
-    here = (each for each in snapshot.devices.values() if each.site == site)
-    devices = [_device_row(each) for each in here if each.state != "revoked"]
+    members = snapshot.site_devices(site)
+    devices = [_device_row(each) for each in members]
     ledger = snapshot.rollouts.fleet.ledger
     replicas = [
         StatusRow(name=each.workload, badge=each.badge, state=each.state, node=each.row.node)
@@ -66,21 +70,25 @@ def build_page(
         if replica_site(each.row, ledger) == site
     ]
     known = alerts or Alerts()
-    is_complete = alerts is not None and not headline.missing_data_banners(snapshot, now)
+    banners = freshness.list_banners(snapshot, clock, members)
+    is_complete = alerts is not None and not banners
     state = _describe_state(devices, replicas, known.alerts)
+    title = f"{site} {state or ('is up' if is_complete else 'is being checked')}."
     return SiteLinkPage(
         name=site,
-        title=f"{site} {state or ('is up' if is_complete else 'is being checked')}.",
+        title=f"The state of {site} is unknown." if snapshot.is_stale else title,
         devices=devices,
         replicas=replicas,
         alerts=[_without_heading(each, site) for each in known.alerts],
         ended=[_without_heading(each, site) for each in known.ended],
+        banners=banners,
+        as_of=min((each.since for each in banners), default=clock.now),
         is_complete=is_complete,
     )
 
 
 def render_page(page: SiteLinkPage, clock: TimeFormatter) -> str:
-    return render("site_link.html", {"page": page, "clock": clock}).page
+    return render("site_link.html", {"page": page, "clock": clock, "is_polled": True}).page
 
 
 def _device_row(device: DeviceSummary) -> StatusRow:

@@ -11,7 +11,6 @@ from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts.attention import SENSOR_TITLES
-from hub.dashboard.parts.times import format_duration
 
 UNREACHABLE_BADGES: frozenset[Badge] = frozenset({"offline", "isolated"})
 
@@ -29,21 +28,13 @@ class FleetHeadline(Struct, frozen=True, kw_only=True):
         return f"{self.text.partition('. ')[0].rstrip('.')}."
 
 
-class WarningBanner(Struct, frozen=True, kw_only=True):
-    """A banner that explains why the hub's data is still incomplete."""
-
-    badge: Badge
-    title: str
-    text: str
-
-
 def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     """Summarise the fleet's health."""
     devices = [each for each in snapshot.devices.values() if each.state != "revoked"]
     if not devices:
         text = "Create a join file, copy it to a device’s SD card and switch the device on."
         return FleetHeadline(title="No devices yet.", text=text, tab="empty")
-    if any(each.kind is Kind.BROKER_UNREACHABLE for each in snapshot.problems):
+    if snapshot.lacks_broker:
         text = "Device and replica states are stale. Workloads do not need the broker to run."
         return FleetHeadline(title="The broker is unreachable.", text=text, tab="stale")
     badges = count_badges(each.badge for each in snapshot.replicas.values())
@@ -89,20 +80,6 @@ def _unreachable_headline(snapshot: DashboardSnapshot, devices: Sequence[DeviceS
         return f"{subject} {is_or_are(len(sites))} unreachable: power or uplink."
     unknown = sum(each.badge == "offline" for device in watched for each in device.replicas)
     return f"The state of {pluralise(unknown, 'replica')} is unknown." if unknown else ""
-
-
-def missing_data_banners(snapshot: DashboardSnapshot, now: float) -> tuple[WarningBanner, ...]:
-    """Return the warning banners to show after a hub restart or restore, while data is missing."""
-    banners = []
-    if snapshot.recovering:
-        title = "The hub was restored from a backup."
-        text = "Scheduling is paused until the hub has recovered the missing data from devices."
-        banners.append(WarningBanner(badge="warning", title=title, text=text))
-    if now < snapshot.known_at and not isinf(snapshot.known_at):
-        title = f"The hub started {format_duration(max(0.0, now - snapshot.listens_since))} ago."
-        text = f"Device states will be known in {format_duration(snapshot.known_at - now)}."
-        banners.append(WarningBanner(badge="busy", title=title, text=text))
-    return tuple(banners)
 
 
 def _replica_summary(

@@ -9,6 +9,7 @@ import pytest
 from edge.util.rate_limit import RateLimit
 from hub.api.polling import LongPoller
 from hub.dashboard.guest_access import GUEST_COOKIE_NAME, SharedDashboardApp
+from hub.dashboard.live import SYNCED_EVENT
 from hub.dashboard.routes import Dashboard
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
@@ -147,7 +148,7 @@ async def test_revoking_a_link_ends_its_live_stream(browser) -> None:
         await first_event.wait()
         await browser.writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: "[]")
         browser.writer.changes.notify()
-    assert stream.result().body == b"event: part\ndata: <p id=p>\n\n"
+    assert stream.result().body == b"event: part\ndata: <p id=p>\n\n" + SYNCED_EVENT
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ class Fleet:
 async def next_update(stream: AsyncIterator[bytes]) -> bytes:
     """Return the next event that is not a keepalive."""
     async for each in stream:
-        if each != live.KEEPALIVE_EVENT:
+        if each != live.SYNCED_EVENT:
             return each
     return b""
 
@@ -43,7 +43,7 @@ async def test_subscribers_of_a_page_share_one_render() -> None:
     fleet.change("2")
     later = await asyncio.gather(*(next_update(each) for each in walls))
     assert fleet.renders == 2
-    assert set(later) == {b'event: part\ndata: <p id="needs">2</p>\n\n'}
+    assert set(later) == {b'event: part\ndata: <p id="needs">2</p>\n\n' + live.SYNCED_EVENT}
     for each in walls:
         await each.aclose()
 
@@ -67,7 +67,7 @@ async def test_shutdown_ends_all_streams() -> None:
     stream = LiveUpdates(fleet.poll, fleet.render).subscribe("/", "")
     await next_update(stream)
     fleet.poll.close()
-    assert [each async for each in stream if each != live.KEEPALIVE_EVENT] == []
+    assert [each async for each in stream if each != live.SYNCED_EVENT] == []
 
 
 async def test_stream_ends_when_the_viewer_loses_access() -> None:
@@ -98,7 +98,7 @@ async def test_deleted_page_sends_a_final_gone_event() -> None:
     await next_update(stream)
     fleet.parts.clear()
     fleet.poll.changes.notify()
-    assert [each async for each in stream if each != live.KEEPALIVE_EVENT] == [
+    assert [each async for each in stream if each != live.SYNCED_EVENT] == [
         live.PAGE_DELETED_SSE_EVENT
     ]
 
@@ -107,9 +107,10 @@ def test_sends_only_changed_parts() -> None:
     view = LivePage()
     view.update({"a": "<i>1</i>", "b": "<i>2</i>"})
     view.update({"a": "<i>1</i>", "b": "<i>3</i>"})
-    assert view.sse_events_since(0) == live.format_sse("<i>1</i>") + live.format_sse("<i>3</i>")
-    assert view.sse_events_since(1) == live.format_sse("<i>3</i>")
-    assert view.sse_events_since(2) == live.KEEPALIVE_EVENT
+    newest = live.format_sse("<i>3</i>") + live.SYNCED_EVENT
+    assert view.sse_events_since(0) == live.format_sse("<i>1</i>") + newest
+    assert view.sse_events_since(1) == newest
+    assert view.sse_events_since(2) == live.SYNCED_EVENT
 
 
 def test_multiline_element_is_one_event() -> None:

@@ -10,6 +10,7 @@ from edge.web import pages
 from hub.api.hub_routes import ApiInfo
 from hub.api.routes import Api
 from hub.api.sessions import TOKEN_TTL
+from hub.dashboard.live import SYNCED_EVENT
 from hub.dashboard.pages import RenderedPage
 from hub.dashboard.routes import Dashboard, SnapshotCache
 from hub.intake.work_queue import ChangeNotifier
@@ -119,7 +120,7 @@ async def test_live_stream_starts_with_the_current_state(client: Operator) -> No
     answer = await client.get("/live/nodes/n1?q=a")
     assert answer.headers["content-type"].startswith("text/event-stream")
     line = LINE.format("/nodes/n1", "q=a", "known")
-    assert answer.body.decode() == f"event: part\ndata: {line}\n\n"
+    assert answer.body == f"event: part\ndata: {line}\n\n".encode() + SYNCED_EVENT
 
 
 async def test_static_files_are_public_and_support_etags(client: Operator) -> None:

@@ -27,7 +27,7 @@ from hub.dashboard.pages import (
 )
 from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.parts.charts import Chart
-from hub.dashboard.parts.headline import WarningBanner
+from hub.dashboard.parts.freshness import WarningBanner
 from hub.dashboard.parts.times import TimeFormatter
 
 FOLDER = Path(router.__file__).with_name("templates")

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 from edge.api.alerts import AlertRow
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
-from hub.dashboard.parts import headline
+from hub.dashboard.parts import freshness, headline
+from hub.dashboard.parts.times import TimeFormatter
 from tests.support import corner_shops
 from tests.support.corner_shops import Shops
 
@@ -55,9 +56,10 @@ def test_text_accounts_for_every_replica() -> None:
 
 def test_shows_a_notice_while_a_restarted_hub_waits_for_devices() -> None:
     shops = corner_shops.healthy_fleet()
-    assert headline.missing_data_banners(snapshot_of(shops), shops.now) == ()
+    clock = TimeFormatter(now=shops.now)
+    assert freshness.list_banners(snapshot_of(shops), clock) == ()
     shops.state.subscribed_since = shops.now - 20
-    (notice,) = headline.missing_data_banners(snapshot_of(shops), shops.now)
+    (notice,) = freshness.list_banners(snapshot_of(shops), clock)
     assert notice.title == "The hub started 20 s ago."
     assert notice.text == "Device states will be known in 40 s."
 
