@@ -146,9 +146,7 @@ def test_each_known_issue_has_a_heading() -> None:
     assert not any(text.strip() for text in manual.sections(f"## {groups}").values())
 
 
-def test_the_known_issues_begin_with_the_dangerous_ones() -> None:
+def test_no_known_issue_is_dangerous() -> None:
+    """Lost data, two copies and an exposed secret are fixed, not listed."""
     groups = re.findall(r"^## (.*)", KNOWN_ISSUES, re.MULTILINE)
-    dangerous = ("Can lose data", "Can run two copies", "Can expose a secret")
-    present = [each for each in dangerous if each in groups]
-    assert present
-    assert groups[: len(present)] == present
+    assert {"Can lose data", "Can run two copies", "Can expose a secret"}.isdisjoint(groups)

@@ -1,7 +1,10 @@
-"""Decides whether a run-once job has already finished in an earlier revision.
+"""Decides whether a run-once job has already finished, although this device has no such run.
 
 The operator signs the first revision whose run counts (`Replica.counts_from`). A workflow counts
 only as a whole, because a step that has yet to succeed needs the output of the jobs before it.
+
+A device learns only of the last success of a job that moves to it. After a rollback, that success
+stands for the older revision's too, because an old migration could damage newer data.
 """
 
 from collections.abc import Iterable, Mapping
@@ -35,25 +38,39 @@ def earlier_result(
 ) -> EarlierResult:
     """Return a job's result in a workflow run that counts for its revision.
 
-    The result is "" if there is no such run, or if this revision's own run has already started.
+    The result is "" if there is no such run, or if this revision's own run is what counts.
     ``jobs`` has the deployment's local jobs by name.
     """
     members = {name: jobs[name] for name in _connected_jobs(job.workload.name, jobs)}
     members[job.workload.name] = job
-    done = set()
-    for name, member in members.items():
-        record = records[member.slot]
-        if any(e.attempts and attempts.run_id(e.name) == job.version for e in record.runs):
-            return ""
-        successes = _successful_revisions(member, record, inherited[member.slot])
-        if any(job.counts_from <= each <= job.version for each in successes):
-            done.add(name)
+    successes = {
+        name: _successful_revisions(each, records[each.slot], inherited[each.slot])
+        for name, each in members.items()
+    }
+    is_rolled_back = any(_has_moved_from_later(e, successes[name]) for name, e in members.items())
+    runs = (run for each in members.values() for run in records[each.slot].runs)
+    has_started = any(each.attempts and attempts.run_id(each.name) == job.version for each in runs)
+    if not is_rolled_back and (has_started or not job.counts_from):
+        return ""
+    last = attempts.FIRST_SCHEDULED_RUN - 1 if is_rolled_back else job.version
+    counted = range(job.counts_from or job.version, last + 1)
+    done = {name for name in members if any(each in counted for each in successes[name])}
     skipped: set[str] = set()
     while more := {e for e in members.keys() - done - skipped if _skips(jobs[e], done, skipped)}:
         skipped |= more
-    if members.keys() != done | skipped:
+    if not is_rolled_back and members.keys() != done | skipped:
         return ""
-    return "done" if job.workload.name in done else "skipped"
+    return "skipped" if job.workload.name in skipped else "done"
+
+
+def _has_moved_from_later(job: Replica, successes: set[int]) -> bool:
+    """Return whether a job has changed its device, and has succeeded in a later revision.
+
+    For a job that fills a volume, only a success that came with the replicated data counts.
+    """
+    revisions = {job.ended} if job.fills_volume else successes
+    is_later = any(job.version < each < attempts.FIRST_SCHEDULED_RUN for each in revisions)
+    return is_later and job.term > 1 and not job.must_repeat
 
 
 def _skips(step: Replica, done: set[str], skipped: set[str]) -> bool:

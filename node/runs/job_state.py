@@ -111,7 +111,7 @@ def _state(
     wakes = [] if due_in is None else [now.since_boot + due_in]
     attempt = state_machine.current_attempt(record, now.since_boot)
     # A neighbour that takes over must repeat the whole run: it lacks the outputs.
-    ended = 0 if job.has_pending_steps else record.ended
+    ended = _previous_success(record, job) if job.has_pending_steps else record.ended
     if run is None:
         if job.next_message:
             wakes.append(state_machine.next_message_run_time(record, now))
@@ -154,6 +154,14 @@ def _state(
         ended=record.ended,
         wake_at=min(wakes, default=None),
     )
+
+
+def _previous_success(record: JobRecord, job: JobConfig) -> int:
+    """Return the last earlier revision in which a run-once job succeeded, for a rollback; or 0."""
+    if not job.runs_once_per_revision:
+        return 0
+    revisions = (job.ended, *(each.version for each in record.runs if each.state == "done"))
+    return max((each for each in revisions if each < job.counted_revisions.start), default=0)
 
 
 def _is_routine_start(record: JobRecord, job: JobConfig) -> bool:

@@ -475,7 +475,10 @@ class JobScheduler(Struct, kw_only=True):
                 yield each.slot, job
 
     def _earlier_result(self, job: Replica, jobs: Mapping[str, Replica]) -> EarlierResult:
-        if not job.counts_from:
+        if not (job.counts_from or job.term > 1):
+            return ""
+        workloads = {name: each.workload for name, each in jobs.items()}
+        if not dependencies.is_run_once_job(job.workload.name, workloads):
             return ""
         known = (job, *jobs.values())
         records = {each.slot: self.history(each.slot) for each in known}

@@ -11,7 +11,7 @@ from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim.device import runtime
 from tests.sim import commands
 from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run
-from tests.sim.sites import output_of
+from tests.sim.sites import output_of, submit
 
 world = commands.world
 __all__ = ["world"]
@@ -128,3 +128,29 @@ def test_only_a_manual_run_repeats_a_job_after_a_rollback(world, job) -> None:
     assert render_revisions() == [1, 2]
     run_job(world, job)
     assert render_revisions() == [1, 2, 1]
+
+
+@pytest.mark.parametrize("failover", ["none", "available", "strict"])
+@pytest.mark.parametrize("moved_in", [1, 2], ids=["before the update", "after the update"])
+def test_a_rollback_repeats_no_job_that_has_moved(world, failover, moved_in) -> None:
+    def job_starts() -> list[tuple[str, int]]:
+        return [(e.workload.name, e.version) for e in world.container_runs if e.attempt]
+
+    job = JOB | {"failover": failover}
+    jobs = {"migrate": job, "index": job | {"needs": ["migrate"]}}
+    for revision, bake_time in ((1, "3s"), (2, "5m")):
+        web = SERVICE | {"env": {"BUILD": str(revision)}, "failover": failover}
+        submit(world, jobs | {"web": web}, together=True, rollout={"healthy_for": bake_time})
+        world.run_for(60)
+        if revision == moved_in:
+            owner = world.container_runs[-1].node
+            assert run(world, f"node drain {owner}") == ExitCode.OK
+            world.run_for(60)
+            assert world.container_runs[-1].node != owner
+    before = job_starts()
+    assert before == [("migrate", 1), ("index", 1), ("migrate", 2), ("index", 2)]
+    assert run(world, "rollout abort shop") == ExitCode.OK
+    world.run_for(120)
+    assert job_starts() == before
+    assert [each.version for each in world.container_runs if each.is_running] == [1]
+    assert "3/3 replicas healthy" in output_of(world, "status")

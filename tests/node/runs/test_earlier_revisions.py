@@ -132,3 +132,30 @@ def test_a_label_that_a_release_has_copied_has_no_effect(revision, first):
     place = ReplicaPlace(slot="shop/load.1", deployment="shop", workload="load", version=revision)
     (replica,) = desired_replicas.build_replicas([place], {("shop", revision): signed}, {})
     assert replica.counts_from == first
+
+
+def test_a_job_with_pending_steps_reports_its_previous_success(device):
+    """A device that gets the job now must repeat this run, but not the one before it."""
+    finish(device, WORKFLOW)
+    update = at(2, *WORKFLOW, first=0)
+    device.work(*update)
+    load = running(device)[0]
+    device.model.add(exited(load, 0, exited_at=load.started_at + 3))
+    device.work(*update)
+    assert [each.attempt.run for each in running(device)] == ["web/report@r2"]
+    assert {each.workload: each.ended for each in device.statuses}["load"] == 1
+
+
+@pytest.mark.parametrize(
+    ("changes", "runs"),
+    [({}, []), ({"must_repeat": True}, ["web@r1"]), ({"ended": 1_800_000_000}, ["web@r1"])],
+    ids=["rollback", "restored data", "scheduled before"],
+)
+def test_a_later_success_on_another_device_stands_for_an_older_run(device, changes, runs):
+    assert finish(device, [replace(job(), **{"term": 2, "ended": 2} | changes)]) == runs
+
+
+def test_a_workflow_that_was_rolled_back_after_a_move_starts_no_step(device):
+    load, *steps = at(1, *WORKFLOW, first=0, term=2)
+    assert finish(device, [replace(load, ended=2), *steps]) == []
+    assert all(is_healthy for _, is_healthy, _ in states(device).values())

@@ -156,11 +156,8 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
     - The device that takes over a job with ``failover = "available"`` may start its run again.
     - A run-once job with a volume runs again whenever it changes device, to fill that volume.
     - If an operator moves a job without failover, an unfinished run begins again on the new device.
-    - That new device learns only of the last finished run. After a rollback, it therefore repeats
-      the earlier revision's run.
     """
     starts: dict[str, list[ContainerRun]] = {}
-    by_slot: dict[str, list[ContainerRun]] = {}
     violations = {}
     for each in history:
         workload = _workload(each, signed)
@@ -169,14 +166,8 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
         run = f"{each.attempt.run} of {each.slot}"
         earlier = _counted_starts(starts.setdefault(run, []), each, workload)
         if workload.failover == "none":
-            is_rollback = _is_moved_rollback(each, by_slot.get(each.slot, ()))
-            earlier = [
-                start
-                for start in earlier
-                if start.node == each.node or not (is_rollback or _may_repeat(start, signed))
-            ]
+            earlier = [e for e in earlier if e.node == each.node or not _may_repeat(e, signed)]
         starts[run].append(each)
-        by_slot.setdefault(each.slot, []).append(each)
         is_done = workload.failover == "none" and any(e.exit_code == 0 for e in earlier)
         if is_done or len(earlier) > workload.run.retries:
             violations[run] = f"{len(earlier) + 1} times, last on {each.node}"
@@ -193,16 +184,6 @@ def _may_repeat(start: ContainerRun, signed: SignedRevisions) -> bool:
     """
     workload = _workload(start, signed)
     return start.exit_code != 0 and workload is not None and workload.failover == "available"
-
-
-def _is_moved_rollback(start: ContainerRun, earlier: Iterable[ContainerRun]) -> bool:
-    """Return whether ``start`` is the run of a job that was moved and then rolled back.
-
-    That is so if one of the ``earlier`` containers succeeded on another device, in a newer
-    revision.
-    """
-    elsewhere = (each for each in earlier if each.node != start.node and each.exit_code == 0)
-    return any(each.version > start.version for each in elsewhere)
 
 
 def _counted_starts(
