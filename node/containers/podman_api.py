@@ -237,6 +237,8 @@ def error_message(response: PodmanReply) -> str:
         text = f"{missing[1]} does not exist on this device: create it, or use a volume"
     elif len(text) > MAX_ERROR_LENGTH and DISK_FULL in text:  # the cause comes last
         text = DISK_FULL
+    elif "copier.request{" in text:  # a dump of Podman's request precedes the cause
+        text = text.rpartition("}: ")[2]
     return " ".join(text.split())[:MAX_ERROR_LENGTH]
 
 

@@ -15,6 +15,7 @@ import msgspec
 
 from edge.errors import ConfigError, RuntimeFailure
 from edge.remote.bodies import CopyFromContainerRequest, CopyToContainerRequest, ExecRequest
+from edge.util.text_utils import to_single_line
 from node.containers import podman_api
 from node.remote import folder_tar
 from node.remote.call import RemoteCall
@@ -23,11 +24,49 @@ from node.remote.podman.archives import ContainerFiles, EnclosingMount
 from node.remote.stream import CallStream
 
 MKDIR_SCRIPT = 'rm -rf "$1" && mkdir "$1"'
-MOVE_SCRIPT = (
-    'cd "$1" && find . -type d -exec mkdir -p "$2/{}" \\; && '
-    'find . ! -type d -exec mv -f "{}" "$2/{}" \\; && cd / && rm -rf "$1"'
+CHECK_SCRIPT = """
+check() (
+    cd "$1" || exit
+    for name in * .[!.]* ..?*; do
+        if [ -d "$name" ] && [ ! -L "$name" ]; then
+            if [ -d "$2/$name" ]; then
+                check "./$name" "$2/$name" || exit
+            elif [ -e "$2/$name" ] || [ -L "$2/$name" ]; then
+                echo "$2/$name is not a folder" && exit 1
+            fi
+        elif [ -e "$name" ] || [ -L "$name" ]; then
+            if [ -d "$2/$name" ] && [ ! -L "$2/$name" ]; then
+                echo "$2/$name is a folder" && exit 1
+            fi
+        fi
+    done
 )
+check "$1" "${2%/}"
+"""
+"""Fails if the upload has a file where the target has a folder, or the reverse."""
+MOVE_SCRIPT = """
+merge() (
+    cd "$1" || exit
+    target=$2
+    set --
+    for name in * .[!.]* ..?*; do
+        if [ -d "$name" ] && [ ! -L "$name" ] && [ -d "$target/$name" ]; then
+            merge "./$name" "$target/$name" || exit
+        elif [ -e "$name" ] || [ -L "$name" ]; then
+            set -- "$@" "./$name"
+        fi
+        if [ $# -ge 200 ]; then
+            mv -f "$@" "$target/" || exit
+            set --
+        fi
+    done
+    [ $# -eq 0 ] || mv -f "$@" "$target/"
+)
+merge "$1" "${2%/}" && rm -rf "$1"
+"""
+"""Renames a new folder as a whole, and merges into an existing one 200 entries at a time."""
 CLEANUP_SCRIPT = 'rm -rf "$1"'
+ERROR_LENGTH_MAX = 300
 
 
 async def copy_from_container(call: RemoteCall, stream: CallStream) -> None:
@@ -73,7 +112,7 @@ async def copy_into_container(call: RemoteCall, stream: CallStream) -> None:
     target, folder = await files.resolve_copy_destination(request.path)
     await stream.send(msgspec.json.encode(target))
     staging = posixpath.join(folder, f".tutti-cp-{os.urandom(4).hex()}")
-    if not await _run(call, MKDIR_SCRIPT, staging):
+    if await _run(call, MKDIR_SCRIPT, staging):
         await files.write(folder, receive_archive(stream))
         return
     try:
@@ -86,9 +125,13 @@ async def copy_into_container(call: RemoteCall, stream: CallStream) -> None:
 
 async def _move_into_place(call: RemoteCall, staging: str, folder: str) -> None:
     """Sync the staged upload to disk, then move it to its target."""
+    problem = f"cannot copy to {folder}"
+    if error := await _run(call, CHECK_SCRIPT, staging, folder):
+        raise ConfigError(f"{problem}: {error}; nothing was changed")
     await podman_api.run_in_thread(os.sync)  # or a rename may reach the disk before the content
-    if not await _run(call, MOVE_SCRIPT, staging, folder):
-        raise RuntimeFailure(f"cannot move the copied files to {folder}")
+    if error := await _run(call, MOVE_SCRIPT, staging, folder):
+        advice = "to change a file that the manifest mounts, deploy it"
+        raise RuntimeFailure(f"{problem}: {error}; other files may have been copied; {advice}")
 
 
 async def receive_archive(stream: CallStream) -> AsyncIterator[bytes]:
@@ -98,19 +141,23 @@ async def receive_archive(stream: CallStream) -> AsyncIterator[bytes]:
             yield part
 
 
-async def _run(call: RemoteCall, script: str, *arguments: str) -> bool:
-    """Run a shell script in the container; return whether it succeeded."""
+async def _run(call: RemoteCall, script: str, *arguments: str) -> str:
+    """Run a shell script in the container; return why it failed, or "" if it succeeded."""
     command = ("sh", "-c", script, "sh", *arguments)
     request = ExecRequest(slot=call.container.slot, command=command)
     try:
         session = await exec_session.create_session(call.context.podman, call.container.id, request)
         async with aclosing(session):
             reader = await session.start(call.context.pause_folder)
-            async for _ in session.output(reader):
-                pass
-            return await session.exit_code() == 0
-    except RuntimeFailure:  # there is no shell, or the container ended
-        return False
+            output = b""
+            async for chunk in session.output(reader):
+                output = (output + chunk[1:])[:ERROR_LENGTH_MAX]  # the first byte names the stream
+            code = await session.exit_code()
+    except RuntimeFailure as error:  # there is no shell, or the container ended
+        return str(error)
+    if code == 0:
+        return ""
+    return to_single_line(output.decode(errors="replace"), ERROR_LENGTH_MAX) or f"exit code {code}"
 
 
 def _files(call: RemoteCall) -> ContainerFiles:

@@ -228,6 +228,58 @@ async def test_truncated_archive_changes_nothing(ask, box):
     assert box.podman("exec", "calls", "ls", "-AlR", "/tmp") == before
 
 
+def tree_chunks(*names):
+    """Return an archive in which each of these files has the content ``new``."""
+    held = io.BytesIO()
+    with tarfile.open(fileobj=held, mode="w") as archive:
+        for name in names:
+            member = tarfile.TarInfo(name)
+            member.size = 3
+            archive.addfile(member, io.BytesIO(b"new"))
+    return [held.getvalue()]
+
+
+@pytest.mark.long
+async def test_upload_merges_into_existing_folders(ask, box):
+    box.podman("exec", "calls", "sh", "-c", "mkdir -p /m/a && echo old | tee /m/a/kept /m/a/-x")
+    names = ["a/-x", "a/.hidden", "a/*", "b/c/d", *(f"a/{number}" for number in range(205))]
+    body = CopyToContainerRequest(slot=SLOT, path="/m")
+    await ask(copy_handler.copy_into_container, body, *tree_chunks(*names))
+    listed = box.podman("exec", "calls", "grep", "-r", "", "/m").splitlines()
+    assert sorted(listed) == sorted(["/m/a/kept:old", *(f"/m/{name}:new" for name in names)])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["tree/file/a", "tree/folder"])
+async def test_upload_that_confuses_a_file_and_a_folder_changes_nothing(ask, box, name):
+    script = "rm -rf /c; mkdir -p /c/tree/folder; echo old | tee /c/tree/file /c/tree/folder/kept"
+    box.podman("exec", "calls", "sh", "-c", script)
+    before = box.podman("exec", "calls", "grep", "-r", "", "/c")
+    body = CopyToContainerRequest(slot=SLOT, path="/c")
+    with pytest.raises(EdgeError, match=f"/c/{name.removesuffix('/a')}"):
+        await ask(copy_handler.copy_into_container, body, *tree_chunks("tree/a", name))
+    assert box.podman("exec", "calls", "grep", "-r", "", "/c") == before
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("container")
+@pytest.mark.parametrize("user", ["0", "1000"], ids=["staged", "written-by-podman"])
+async def test_upload_onto_a_mounted_file_fails(ask, box, tmp_path, user):
+    (tmp_path / "app.conf").write_text("old")
+    mount = f"--volume={tmp_path}/app.conf:/conf/app.conf:ro"
+    words = ("run", "-d", "--name=mounted", f"--user={user}", "--network=host", mount, IMAGE)
+    mounted = box.podman(*words, "sleep", "1000").strip()
+    body = CopyToContainerRequest(slot=SLOT, path="/conf/app.conf")
+    try:
+        with pytest.raises(EdgeError, match=r"app\.conf"):
+            await ask(
+                copy_handler.copy_into_container, body, *tree_chunks("app.conf"), container=mounted
+            )
+        assert box.podman("exec", "mounted", "grep", "-r", "", "/conf") == "/conf/app.conf:old\n"
+    finally:
+        box.podman("rm", "-f", "-t", "0", "mounted")
+
+
 async def test_copy_error_names_the_missing_path(ask):
     with pytest.raises(EdgeError, match="/none"):
         await ask(
@@ -268,6 +320,14 @@ async def test_copies_into_and_out_of_a_volume_as_its_owner(ask, volume, tmp_pat
     assert not [*unpack(SimpleNamespace(take=lambda: next(back, None)), tmp_path)]
     for name in (f"in/{NAME}", "same", "link"):
         assert (tmp_path / name).read_bytes() == BIG
+
+
+async def test_upload_of_a_file_does_not_delete_a_volumes_folder(ask, volume):
+    (volume / "photos").mkdir()
+    (volume / "photos/kept").write_text("old")
+    with pytest.raises(EdgeError, match="photos"):
+        await ask(volume_copy.copy_into_volume, in_volume("/"), *tree_chunks("photos"))
+    assert (volume / "photos/kept").read_text() == "old"
 
 
 def describe_tree(root):

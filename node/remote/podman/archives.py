@@ -67,7 +67,7 @@ class ContainerFiles(msgspec.Struct, frozen=True):
                     if part:
                         await target.send(part)
                 await target.send(b"")
-            if await target.read_status(f"write to {folder}") == HTTP_NOT_FOUND:
+            if await target.read_status(f"write all files to {folder}") == HTTP_NOT_FOUND:
                 raise self._missing(folder)
         return size
 
@@ -126,6 +126,8 @@ class ContainerFiles(msgspec.Struct, frozen=True):
             path = posixpath.normpath(self.root + posixpath.normpath(path))
         endpoint = f"/containers/{self.container}/archive"
         query = {"path": path} | ({"copyUIDGID": "false"} if self.keeps_owners else {})
+        if verb == "PUT":  # or a file would replace a folder, with everything in it
+            query["noOverwriteDirNonDir"] = "true"
         request = StreamingRequest(verb=verb, path=endpoint, query=query)
         return await podman_stream.send_request(self.podman, request)
 
