@@ -15,6 +15,8 @@ from node.containers.log_config import SUFFIX, LogLocations
 
 FOLDER_MODE = 0o700
 COLLECTOR_FOLDER_MODE = 0o755  # a collector may run as any user
+REPLACED_MODE = 0o400
+"""Marks a previous file whose modification time is the time at which conmon replaced it."""
 PREVIOUS_SUFFIX, CURRENT_SUFFIX = ".1", ".0"
 """Suffixes of the previous log file and of the hard link to the current one."""
 
@@ -93,5 +95,8 @@ def _rotate(log: Path) -> None:
     if current.exists():
         if current.samefile(log):
             return
+        replaced_at = current.stat().st_ctime_ns  # which the rename overwrites
         current.replace(previous)
+        os.utime(previous, ns=(replaced_at, replaced_at))
+        previous.chmod(REPLACED_MODE)
     os.link(log, current)

@@ -4,6 +4,8 @@ conmon starts a new file when one is full and deletes the old one. The reader ke
 to `OPEN_FILES_MAX` files open, so no lines are lost while the link to the operator is
 slower than the container. A cursor (``mark``) identifies its file by the time of the
 first line, so it stays valid after a restart of either side.
+
+A burst can fill and delete a file before the reader or the daemon has seen it (`node.logs.gaps`).
 """
 
 import os
@@ -13,7 +15,7 @@ from pathlib import Path
 from node.containers import log_config
 from node.containers.log_config import LogLocations
 from node.containers.log_rotation import CURRENT_SUFFIX, PREVIOUS_SUFFIX
-from node.logs import records
+from node.logs import gaps, records
 from node.logs.open_file import READ_SIZE, OpenLogFile
 
 OPEN_FILES_MAX = 8
@@ -30,7 +32,9 @@ class RotatingLogReader:
         self._path = path
         self._files: list[OpenLogFile] = []
         self.has_gap = False
-        """Whether log lines were rotated away before they could be read."""
+        """Whether lines before the last `read` were rotated away before they could be read."""
+        self.missing = 0
+        """The number of those lines, which is never known."""
         for ending in (PREVIOUS_SUFFIX, CURRENT_SUFFIX, ""):
             self._add(path.with_name(f"{path.name}{ending}"))
 
@@ -71,6 +75,7 @@ class RotatingLogReader:
         """Seek to the first line written at ``at`` or later."""
         while self._files and self._files[0].skip_before(at) and len(self._files) > 1:
             self._drop(1)
+            self.has_gap = self._files[0].follows_gap and (self._files[0].first_time() or 0) > at
 
     def stop_at_current_end(self) -> None:
         """Stop reading at the current end of the log."""
@@ -84,12 +89,28 @@ class RotatingLogReader:
             if content or len(self._files) == 1:
                 return content
             self._drop(1)  # finished: a newer file exists
+            self.has_gap |= self._files[0].follows_gap
         return b""
 
     def _add(self, path: Path) -> None:
         with suppress(OSError):  # nothing was written yet, or its container is gone
             if not self._files or not self._files[-1].is_same_file_as_path(path):
-                self._files.append(OpenLogFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC)))
+                self._append(OpenLogFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC)))
+
+    def _append(self, file: OpenLogFile) -> None:
+        if self._files:
+            first = file.first_time()
+            if first is None:  # conmon is about to write it, and the next check opens it again
+                os.close(file.fd)
+                return
+            end = self._files[-1].describe_end(is_renamed=self._is_renamed(self._files[-1]))
+            file.follows_gap = end is None or gaps.is_gap(end, first)
+        self._files.append(file)
+
+    def _is_renamed(self, file: OpenLogFile) -> bool:
+        with suppress(FileNotFoundError):
+            return file.is_same_file_as_path(Path(f"{self._path}{PREVIOUS_SUFFIX}"))
+        return False
 
     def _drop(self, count: int) -> None:
         for file in self._files[:count]:

@@ -32,6 +32,8 @@ class LogChunk(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, ta
     packed: bytes = b""
     has_gap: bool = False
     """Whether earlier lines were rotated away before they were read."""
+    missing: int = 0
+    """The number of those lines, or 0 if it is unknown."""
 
 
 class EndOfExistingLogs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="pause"):

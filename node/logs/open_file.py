@@ -1,11 +1,13 @@
 """One open log file: seeks by line count or time, and reads complete records."""
 
 import os
+import stat
 from pathlib import Path
 
 from msgspec import Struct
 
-from node.logs import records
+from node.containers.log_rotation import REPLACED_MODE
+from node.logs import gaps, records
 
 READ_SIZE = 64 * 1024
 RECORD_MAX_BYTES = 16 * 1024
@@ -21,6 +23,8 @@ class OpenLogFile(Struct):
     offset: int = 0
     end: int | None = None
     """Offset at which reading stops, or None to follow new writes."""
+    follows_gap: bool = False
+    """Whether lines may be missing between the previous open file and this one."""
 
     @property
     def size(self) -> int:
@@ -36,6 +40,24 @@ class OpenLogFile(Struct):
     def is_same_file_as_path(self, path: Path) -> bool:
         """Return whether ``path`` still refers to this open file, by comparing inodes."""
         return os.path.samestat(path.stat(), os.fstat(self.fd))
+
+    def first_time(self) -> int | None:
+        """Return the time of the first record, or None if there is none yet."""
+        first = self._first_after(0, at=0)
+        return first[1] if first else None
+
+    def describe_end(self, *, is_renamed: bool) -> gaps.FileEnd | None:
+        """Return the times at which this file ended, or None if its last records are damaged."""
+        status = os.fstat(self.fd)
+        start = max(0, status.st_size - gaps.BURST_BYTES)
+        lines = os.pread(self.fd, gaps.BURST_BYTES, start).split(b"\n")
+        times = [each.at for each in map(records.parse_record, lines) if each]
+        if not times:
+            return None
+        replaced = None if is_renamed else status.st_ctime_ns
+        if stat.S_IMODE(status.st_mode) == REPLACED_MODE:
+            replaced = status.st_mtime_ns
+        return gaps.FileEnd(last_line=times[-1], tail=times[0] if start else 0, replaced=replaced)
 
     def resume(self, mark: str) -> bool:
         """Seek to a saved cursor; return False if the cursor belongs to another log file."""

@@ -31,8 +31,10 @@ class EventLogReader:
 
     def __init__(self, journal: Journal) -> None:
         self.has_gap = False
+        self.missing = 0
+        """The number of events that the journal dropped before the last `read`."""
         self._journal = journal
-        self._position = 0
+        self._position = journal.events[0].seq - 1 if journal.events else journal.last_seq
         self._end: int | None = None
 
     @property
@@ -68,6 +70,9 @@ class EventLogReader:
         if self._position >= self._journal.last_seq:
             return b""
         newer = [e for e in self._journal.events if self._is_next(e)]
+        if newer:
+            self.missing = newer[0].seq - self._position - 1
+            self.has_gap = self.missing > 0
         self._position = max([self._position, *(each.seq for each in newer)])
         return b"".join(records.format_record(each.at, _format_event(each)) for each in newer)
 
@@ -110,6 +115,10 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
             return tuple(filter(None, map(self._source, matching)))
         own = LogSource(name=DEVICE_LOG_NAME, slot="", open=lambda: EventLogReader(self.journal))
         return (own, *filter(None, map(self._source, self.containers())))
+
+    def has_log(self, name: str) -> bool:
+        """Return whether a log still exists, even if its container has not been observed yet."""
+        return log_file.find_path(self.folders, name) is not None
 
     def _source(self, container: Container) -> LogSource | None:
         if path := log_file.find_path(self.folders, container.name):

@@ -15,6 +15,8 @@ from node.logs.sources import LogCatalog, LogReader, LogSource
 
 POLL_INTERVAL = 0.1
 """Seconds between checks for new lines in follow mode."""
+FINISHED_PREFIX = "finished "
+"""Precedes the cursor of a log that was read to its end, after its container had gone."""
 type Clock = Callable[[], float]
 type SendBytes = Callable[[bytes], Awaitable[None]]
 
@@ -68,12 +70,21 @@ class LogSession:
         self._logs: dict[str, tuple[LogSource, LogReader]] = {}
         self._present: frozenset[str] = frozenset()
         """The names of the logs that existed at the last check."""
-        self._closed_cursors: dict[str, str] = {}
+        self._closed_cursors = {
+            name: mark.removeprefix(FINISHED_PREFIX) for name, mark in request.after.items()
+        }
         """Log name → last read position, for closed logs whose container may be recreated."""
         self._unannounced: set[str] = set()
         """The names of the logs for which nothing has been sent to the client yet."""
-        for source, log in self._open_new():
-            self._seek_to_start(source, log, now)
+        for _, log in self._open_new():
+            self._seek_to_start(log, now)
+        self._deleted = [
+            name
+            for name, mark in request.after.items()
+            if name not in self._present and not catalog.has_log(name)
+            if not mark.startswith(FINISHED_PREFIX)
+        ]
+        """The logs that were deleted with their containers while the client was disconnected."""
 
     def open_new_log_files(self) -> None:
         """Open rotated files and the logs of newly started containers."""
@@ -83,20 +94,28 @@ class LogSession:
 
     def next_chunks(self) -> Iterator[LogChunk]:
         """Yield the next batch of records from each log that has unread records."""
+        while self._deleted:
+            name = self._deleted.pop()
+            yield LogChunk(source=name, slot=self._slot, mark=FINISHED_PREFIX, has_gap=True)
         for source, log in list(self._logs.values()):
             content = log.read()
-            if not content and source.name not in self._present:
+            mark = log.cursor
+            is_finished = not content and source.name not in self._present
+            if is_finished:
                 self._close_finished(source, log)
-            if content or log.has_gap or source.name in self._unannounced:
+                mark = FINISHED_PREFIX + mark
+            if content or is_finished or log.has_gap or source.name in self._unannounced:
                 self._unannounced.discard(source.name)
-                yield LogChunk(
+                chunk = LogChunk(
                     source=source.name,
                     slot=source.slot,
-                    mark=log.cursor,
+                    mark=mark,
                     packed=messages.compress(content),
                     has_gap=log.has_gap,
+                    missing=log.missing,
                 )
-                log.has_gap = False
+                log.has_gap = False  # first: another gap may open while this chunk is sent
+                yield chunk
 
     def close(self) -> None:
         """Close all files."""
@@ -122,12 +141,9 @@ class LogSession:
         log.close()
         del self._logs[source.name]
 
-    def _seek_to_start(self, source: LogSource, log: LogReader, now: float) -> None:
+    def _seek_to_start(self, log: LogReader, now: float) -> None:
         """Seek a log to the requested start; after a reconnect, a new log is read in full."""
-        if self.request.after:
-            if mark := self.request.after.get(source.name):
-                log.resume_from_cursor(mark)
-        else:
+        if not self.request.after:
             if self.request.lines is not None:
                 log.skip_to_last(self.request.lines)
             if self.request.since is not None:

@@ -113,3 +113,33 @@ async def test_follow_streams_new_lines_until_cancelled(tmp_path):
     task.cancel()
     await asyncio.wait([task])
     assert task.cancelled()
+
+
+def test_marks_a_log_that_was_deleted_during_a_lost_connection(tmp_path):
+    """But not one that the client had read to its end."""
+    catalog = make_catalog(tmp_path, WEB, WEB_2)
+    running = [WEB, WEB_2]
+    catalog = replace(catalog, containers=lambda: running)
+    first = LogSession(DeviceLogsRequest(follow=True), catalog, 0.0)
+    running.remove(WEB)
+    first.open_new_log_files()
+    cursors = {each.source: each.mark for _ in range(2) for each in first.next_chunks()}
+    first.close()
+    running.clear()
+    for expected in ([WEB_2.id[:12]], []):
+        again = LogSession(DeviceLogsRequest(follow=True, after=cursors), catalog, 0.0)
+        chunks = list(again.next_chunks())
+        assert [each.source for each in chunks if each.has_gap] == expected
+        cursors |= {each.source: each.mark for each in chunks}
+
+
+def test_counts_the_events_that_the_device_dropped_before_they_were_read(tmp_path):
+    catalog = make_catalog(tmp_path)
+    session = LogSession(DeviceLogsRequest(follow=True), catalog, 0.0)
+    for number in range(5):
+        catalog.journal.add("started", f"web/web.{number}", "", number)
+    for _ in range(3):
+        catalog.journal.events.popleft()
+    (chunk,) = session.next_chunks()
+    assert chunk.has_gap
+    assert chunk.missing == 3

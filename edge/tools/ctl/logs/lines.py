@@ -9,6 +9,7 @@ from typing import NamedTuple
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge.util.text_utils import pluralise
 from node.logs import messages, records
 from node.logs.messages import LogChunk
 
@@ -32,6 +33,8 @@ class LogLine(Struct, frozen=True, kw_only=True):
     """The replica that wrote the line; "" for an event of the device itself."""
     text: bytes
     is_error: bool = False
+    is_gap: bool = False
+    """Whether this is no output, but the notice that lines are missing at this position."""
 
 
 class LineAssembler(Struct):
@@ -41,15 +44,18 @@ class LineAssembler(Struct):
     marks: dict[str, str] = field(default_factory=dict)
     """Maps each log source to the position at which to resume after a lost connection."""
     _partial: dict[tuple[str, bool], LogLine] = field(default_factory=dict)
+    _last_at: int = 0
 
     def add(self, piece: LogChunk) -> list[LogLine]:
         """Add a chunk and return the lines that it completes."""
         self.marks[piece.source] = piece.mark
+        content = messages.decompress(piece)
+        parsed = list(filter(None, map(records.parse_record, content.split(b"\n"))))
         complete = []
-        for raw in messages.decompress(piece).split(b"\n"):
-            record = records.parse_record(raw)
-            if record is None:
-                continue
+        if piece.has_gap:
+            complete = self._mark_gap(piece, parsed[0].at if parsed else self._last_at)
+        for record in parsed:
+            self._last_at = record.at
             key = (piece.source, record.is_error)
             line = LogLine(
                 at=record.at,
@@ -65,6 +71,16 @@ class LineAssembler(Struct):
             else:
                 self._partial[key] = line
         return complete
+
+    def _mark_gap(self, piece: LogChunk, at: int) -> list[LogLine]:
+        """Return the lines that a gap has cut short, followed by its notice."""
+        keys = [key for key in self._partial if key[0] == piece.source]
+        what = "lines may be missing here"
+        if piece.missing:
+            what = f"{pluralise(piece.missing, 'line')} missing here"
+        text = f"{piece.slot or self.node}: {what}; the device deleted them before they were read"
+        notice = LogLine(at=at, node=self.node, slot=piece.slot, text=text.encode(), is_gap=True)
+        return [*map(self._partial.pop, keys), notice]
 
     def flush(self) -> list[LogLine]:
         """Return and clear the incomplete lines."""

@@ -4,6 +4,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from itertools import groupby
 from queue import Empty, Full, Queue
 
 from msgspec import Struct, field, structs
@@ -27,6 +28,8 @@ POLL_TIMEOUT = 20.0
 RETRY_DELAY = 5.0
 REPLICA_WATCH_DELAY = 1.0
 """The longest delay in seconds before watching for new replicas, so that logs come first."""
+REPEAT_INTERVAL = 20.0
+"""Seconds within which the same problem is not printed again."""
 ReplicaRows = tuple[ReplicaRow, ...]
 
 
@@ -47,6 +50,7 @@ class LogPrinter(Struct, kw_only=True):
     _updates: Queue[LogUpdate | ReplicaRows] = field(default_factory=lambda: Queue(QUEUE_SIZE))
     _readers: dict[LogTarget, LogReader] = field(default_factory=dict)
     _has_begun: threading.Event = field(default_factory=threading.Event)
+    _silenced_until: dict[str, float] = field(default_factory=dict)
     _code: ExitCode = ExitCode.OK
 
     def run(self, targets: tuple[LogTarget, ...]) -> ExitCode:
@@ -124,14 +128,21 @@ class LogPrinter(Struct, kw_only=True):
             merger.mark_source_caught_up(update.target)
         if update.notice:
             if self.prints_retries:
-                self.fleet.ui.print_message(f"edgectl: {update.notice}")
+                self._report(update.notice)
             merger.mark_source_caught_up(update.target)
         if update.is_over:
             merger.mark_source_caught_up(update.target)
             del self._readers[update.target]
         if update.end is not None:
-            self.fleet.ui.print_message(f"edgectl: {update.end}")
+            self._report(str(update.end))
             self._code = self._code or exit_code_for(update.end)
+
+    def _report(self, problem: str) -> None:
+        """Print a problem once, although each log of an offline device reports it."""
+        now = time.monotonic()
+        if now >= self._silenced_until.get(problem, 0.0):
+            self.fleet.ui.print_message(f"edgectl: {problem}")
+        self._silenced_until[problem] = now + REPEAT_INTERVAL
 
     def _add_readers(self, rows: ReplicaRows, started_at: float) -> None:
         """Start reading new replicas' logs, from the time that this command started."""
@@ -144,5 +155,9 @@ class LogPrinter(Struct, kw_only=True):
                     self._start_reader(target, request)
 
     def _print(self, lines: Iterable[LogLine]) -> None:
-        if content := b"".join(map(self.format_line, lines)):
-            self.write(content)
+        for is_gap, group in groupby(lines, lambda line: line.is_gap):
+            if is_gap:
+                for line in group:
+                    self.fleet.ui.print_message(f"edgectl: {line.text.decode()}")
+            else:
+                self.write(b"".join(map(self.format_line, group)))

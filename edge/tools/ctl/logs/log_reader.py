@@ -17,7 +17,6 @@ RETRY_DELAYS = (0.2, 1.0, 2.0, 5.0)
 """Seconds between attempts to reconnect to an unreachable device."""
 STALE_LOGIN_REASONS = frozenset({"expired", "no-session"})
 """A hub that restarts during a login refuses it for these reasons, and accepts the next one."""
-MISSING_LINES_NOTICE = "lines are missing here: log rotation deleted them before they were read"
 
 
 class LogStream(Protocol):
@@ -107,8 +106,6 @@ class LogReader:
         if not isinstance(message, LogChunk):
             self._emit(clock=message.now)
             return
-        if message.has_gap:
-            self._emit(notice=f"{message.slot or self._target.node}: {MISSING_LINES_NOTICE}")
         if lines := self._lines.add(message):
             self._emit(lines=tuple(lines))
 

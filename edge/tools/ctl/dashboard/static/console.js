@@ -21,7 +21,8 @@ let dashboard = "";
 let ticket = "";
 let chunks = []; // the output; each of a log's chunks is one line
 let outputLength = 0;
-let droppedChunks = 0;
+let droppedLines = 0;
+const dropNotice = new Text();
 let focusTimer;
 let request;
 
@@ -129,11 +130,13 @@ function updateLinks() {
 // ---- output, with a filter and a download for logs ---------------------------
 
 const outputText = (nodes) => nodes.map((each) => each.data).join("");
-const isShown = (chunk) => chunk.data.toLowerCase().includes($("#filter").value.toLowerCase());
+const isNotice = (chunk) => chunk.data.startsWith("edgectl: "); // such as the mark for missing lines
+const isShown = (chunk) => isNotice(chunk) || chunk.data.toLowerCase().includes($("#filter").value.toLowerCase());
 
 function clearOutput() {
   chunks = [];
-  outputLength = droppedChunks = 0;
+  outputLength = droppedLines = 0;
+  dropNotice.data = "";
   $("#output").replaceChildren();
   $("#output").hidden = $("#log-tools").hidden = true;
   showLineCount();
@@ -149,24 +152,31 @@ function appendOutput(text) {
     if (isShown(chunk)) output.append(chunk);
   }
   outputLength += text.length;
-  while (outputLength > OUTPUT_MAX && chunks.length > 1) {
-    const oldest = chunks.shift();
-    outputLength -= oldest.length;
-    droppedChunks += 1;
-    oldest.remove();
-  }
+  if (outputLength > OUTPUT_MAX) dropOldestOutput();
   showLineCount();
   if (isAtEnd) output.scrollTop = output.scrollHeight;
 }
 
+function dropOldestOutput() {
+  while (outputLength > OUTPUT_MAX && chunks.length > 1) {
+    const oldest = chunks.shift();
+    outputLength -= oldest.length;
+    droppedLines += oldest.data.split("\n").length - 1;
+    oldest.remove();
+  }
+  dropNotice.data = `edgectl: ${droppedLines} earlier lines are missing here; this page has dropped them\n`;
+  $("#output").prepend(dropNotice);
+}
+
 function showLineCount() {
-  const dropped = droppedChunks ? `; ${droppedChunks} older ones were dropped` : "";
-  $("#line-count").textContent = `${$("#output").childNodes.length} of ${chunks.length} lines${dropped}`;
+  const dropped = droppedLines ? `; ${droppedLines} older ones were dropped` : "";
+  const shown = $("#output").childNodes.length - Number(dropNotice.isConnected);
+  $("#line-count").textContent = `${shown} of ${chunks.length} lines${dropped}`;
 }
 
 function applyFilter() {
   const output = $("#output");
-  output.replaceChildren();
+  output.replaceChildren(dropNotice);
   for (const chunk of chunks.filter(isShown)) output.append(chunk);
   output.scrollTop = output.scrollHeight;
   showLineCount();
@@ -174,7 +184,7 @@ function applyFilter() {
 
 function download() {
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([outputText(chunks.filter(isShown))], { type: "text/plain" }));
+  link.href = URL.createObjectURL(new Blob([dropNotice.data, outputText(chunks.filter(isShown))], { type: "text/plain" }));
   link.download = `${query.get("target").replace(/[^a-z0-9]+/g, "-")}.log`;
   link.click();
   URL.revokeObjectURL(link.href);

@@ -96,7 +96,12 @@ def test_emits_the_device_clock_when_caught_up():
     assert [each.clock for each in updates] == [9.0, None]
 
 
-def test_reports_a_gap_in_the_log():
-    gap = messages.encode(LogChunk(source="abc", slot="web/web.1", has_gap=True))
-    updates = read_updates(FakeDevice([gap]), follow=False)
-    assert updates[0].notice.startswith("web/web.1: lines are missing")
+def test_marks_a_gap_between_its_lines_and_joins_no_line_across_it():
+    packed = messages.compress(line(2, "later"))
+    gap = messages.encode(LogChunk(source="abc", packed=packed, has_gap=True, missing=37))
+    updates = read_updates(FakeDevice([encoded_chunk("cut+", "1"), gap]), follow=False)
+    before, mark, after = (each for update in updates for each in update.lines)
+    assert (before.text, after.text) == (b"cut", b"later")
+    assert mark.is_gap
+    assert b"37" in mark.text
+    assert before.at <= mark.at <= after.at
