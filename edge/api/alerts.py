@@ -53,6 +53,7 @@ AlertKind = Literal[
     "backup-stale",
     "backup-failed",
     "device-sick",
+    "device-cloned",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 CRITICAL_KINDS = frozenset(
@@ -60,6 +61,7 @@ CRITICAL_KINDS = frozenset(
         "workload-down",
         "device-gone",
         "device-sick",
+        "device-cloned",
         "hub-write-failed",
         "data-left-behind",
         "data-lost",

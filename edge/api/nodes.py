@@ -32,6 +32,8 @@ NODE_STATES = (
     "ready",
 )
 """The states that a device can be in; docs/internals/protocol.md defines each."""
+NO_UPLINK_STATES = frozenset({"relayed", "cut from hub"})
+"""The states of a device that is alive, but not connected to the hub."""
 UNREACHED_STATES = frozenset({"revoked", "relayed", "dead", "cut from hub", "offline", "leaving"})
 """The states in which a device's last report is out of date."""
 Timestamp = Annotated[float, doc("seconds since the epoch, 0 for never")]

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from edge.api.nodes import NodeRow, ReplicaRow
+from edge.api.nodes import NO_UPLINK_STATES, NodeRow, ReplicaRow
 from edge.documents import schemas
 from edge.health.problems import HUB, Kind, Problem, Severity, Subject, device_subject
 from edge.health.rows import FleetRows
@@ -19,8 +19,6 @@ ADVICE_BY_STATE = {
     "offline": "check the device's power and network; run edge-node status on the device",
     "dead": "check the device's power and network; its replicas failed over or wait for their data",
     "partitioned": "check the network between the device and its neighbours",
-    "cut from hub": "check the device's uplink; its replicas keep running but get no updates",
-    "relayed": "check the device's uplink; its replicas keep running but get no updates",
     "pending": "edgectl node approve {name}, if you recognise the device",
     "leaving": "the device rejoins when edge-node starts; replicas with data wait for it",
     "drained": "edgectl node uncordon {name}, when the device should run replicas again",
@@ -79,7 +77,24 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
         if row.state == "not ready":
             summary = f"{name} is not ready: {row.trouble or row.reason}"
             advice = "fix the reported problem on the device"
-            yield Problem(Kind.RUNTIME_FAILED, device_subject(row), "error", summary, advice)
+            yield Problem(
+                Kind.RUNTIME_FAILED,
+                device_subject(row),
+                "error",
+                summary,
+                advice,
+                can_start_alert=row.approved,
+            )
+        elif row.state in NO_UPLINK_STATES:
+            yield Problem(
+                Kind.DEVICE_DISCONNECTED,
+                device_subject(row),
+                "warning",
+                f"{name} is {row.state}: it runs, but cannot reach the hub, and gets no updates",
+                "check the device's uplink; edge-node status on the device names the cause",
+                code=row.state,
+                can_start_alert=row.approved,
+            )
         elif name in lost:
             is_upgrading = name in rows.upgrading and name not in stuck
             yield _lost_device(row, lost[name], is_expected=is_upgrading)
@@ -225,7 +240,7 @@ def _lan_fault_device(kind: str) -> str:
 def check_reconnects(rows: FleetRows) -> Iterator[Problem]:
     for name, count in rows.reconnects.items():
         row = rows.devices.get(name)
-        if count and row and row.approved:
+        if count and row and row.approved and not row.alarm:  # clones disconnect each other
             is_stable = rows.now - rows.reconnected_at.get(name, rows.now) >= STABLE_AFTER
             kind = Kind.DEVICE_FLAPPED if is_stable else Kind.DEVICE_FLAPPING
             severity: Severity = "warning" if count >= RECONNECTS_MAX else "uncertain"

@@ -25,7 +25,9 @@ def check_servers(rows: FleetRows) -> Iterator[Problem]:
         for name, (reason, remedy) in silent.items():
             subject = device_subject(rows.devices[name])
             summary = f"site {site}: {name} does not answer DNS: {reason}"
-            yield Problem(Kind.DNS_NOT_SERVED, subject, severity, summary, remedy)
+            yield Problem(
+                Kind.DNS_NOT_SERVED, subject, severity, summary, remedy, can_start_alert=is_down
+            )
 
 
 def silent_devices(devices: Iterable[NodeRow]) -> dict[str, tuple[str, str]]:

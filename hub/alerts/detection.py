@@ -22,6 +22,11 @@ DELAYS: Mapping[Kind, float] = {
     Kind.DEVICE_REBOOTING: 10 * MINUTE,  # its neighbours wait as long
     Kind.REPLACEMENT_AWAITED: 5 * MINUTE,
     Kind.DEVICE_DEGRADED: MINUTE,
+    Kind.DEVICE_DISCONNECTED: 10 * MINUTE,  # it may only be backing off after a brief outage
+    Kind.RUNTIME_FAILED: 5 * MINUTE,  # Podman may be slow to start after a boot
+    Kind.DNS_NOT_SERVED: 5 * MINUTE,
+    Kind.NO_VOTERS: 5 * MINUTE,  # the operator may be setting them
+    Kind.ROTATION_FAILED: MINUTE,
     Kind.CLOCK_WRONG: 10 * MINUTE,  # for NTP, as many devices have no battery-backed clock
     Kind.ADDRESS_CONFLICT: 30.0,  # two devices hold it briefly in a handover
     Kind.ADDRESS_DOWN: 30.0,
@@ -35,6 +40,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.ROLLOUT_INCOMPLETE: MINUTE,
     Kind.ROLLBACK_INCOMPLETE: MINUTE,
     Kind.SWITCH_WAITING: 10 * MINUTE,  # the device may only be rebooting, or on trial
+    Kind.SWITCH_BLOCKED: 10 * MINUTE,
     Kind.AWAITING_PROMOTION: DAY,  # the operator may be asleep
     Kind.UPGRADE_BLOCKED: 5 * MINUTE,  # the next try may succeed
     Kind.UPGRADE_WAITING: HOUR,  # beyond the limit of any busy probe
@@ -44,6 +50,8 @@ DELAYS: Mapping[Kind, float] = {
     Kind.NO_MATCHING_DEVICE: 30.0,
     Kind.JOB_MISSED: 30.0,
     Kind.REPLICA_UNHEALTHY: 30.0,
+    Kind.REPLICA_FAILING: 10 * MINUTE,  # a crash loop raises `flapping` sooner
+    Kind.REPLICA_PENDING: HOUR,  # a download over a slow uplink takes long
     Kind.REPLICA_UNSCHEDULABLE: 5 * MINUTE,  # the operator may fix it first
     Kind.REPLICATION_LAG: 2 * MINUTE,  # to choose a standby after a deploy, a failover or a move
     Kind.BACKUP_STALE: 30 * MINUTE,  # a device that was off makes up its run first
@@ -75,18 +83,23 @@ OUTAGE_KINDS = frozenset(
 def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem]:
     """Return one entry for each alert kind and subject. A site in maintenance starts no alert."""
     groups: dict[tuple[AlertKind, str], list[Problem]] = defaultdict(list)
-    down: set[str] = set()
+    covered: set[str] = set()
+    restarting: set[str] = set()
     for problem in problems:
         for alert in problem.kind.alerts:
             groups[alert, problem.subject.name].append(problem)
-        if problem.kind.alert == "workload-down":
-            down.update(row.slot for row in problem.replicas)
+        if problem.kind.alert in {"workload-down", "job-failed", "job-missed"}:
+            covered.update(row.slot for row in problem.replicas)
+        elif problem.kind is Kind.REPLICA_FLAPPING and problem.needs_attention:
+            restarting.add(problem.subject.slot)
     silenced = rows.ledger.quiet(rows.now).keys()
     detected = []
     for (kind, subject), group in groups.items():
         first = group[0]
-        if first.kind is Kind.REPLICA_UNHEALTHY and first.subject.slot in down:
+        if kind == "replica-unhealthy" and first.subject.slot in covered:
             continue  # the outage's alert inhibits it
+        if first.kind is Kind.REPLICA_FAILING and first.subject.slot in restarting:
+            continue
         certain = (each for each in group if each.severity != "uncertain" and each.can_start_alert)
         entry = DetectedProblem(
             kind=kind,

@@ -34,7 +34,13 @@ SITE_OUTAGE_WINDOW = 2.0
 """Seconds within which a site's devices count as having gone offline together."""
 DEVICE_OFFLINE_TEXT = "The device is unreachable. Check its power and network."
 STATE_KINDS = frozenset(
-    {Kind.DEVICE_UNAVAILABLE, Kind.DEVICE_DEAD, Kind.DEVICE_OFFLINE, Kind.DEVICE_REBOOTING}
+    {
+        Kind.DEVICE_UNAVAILABLE,
+        Kind.DEVICE_DISCONNECTED,
+        Kind.DEVICE_DEAD,
+        Kind.DEVICE_OFFLINE,
+        Kind.DEVICE_REBOOTING,
+    }
 )
 OUTAGE_KINDS = frozenset({Kind.WORKLOAD_DOWN, Kind.WORKLOAD_STARTING})
 SYMPTOM_KINDS = OUTAGE_KINDS | {Kind.SITE_UNREACHABLE, Kind.REPLICA_UNREACHABLE}

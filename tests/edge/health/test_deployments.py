@@ -61,7 +61,8 @@ def test_unhealthy_replica_beside_a_healthy_one_is_reported() -> None:
     deployment = builders.deployment(workloads=(builders.workload(replicas=2),), issued_at=NOW)
     both = (builders.status(SLOT, healthy=False), builders.status("web/web.2"))
     state = hub(signed(deployment), replicas=both)
-    assert alerts(state) == ["replica-unhealthy"]
+    assert {e.subject: e.delay for e in detected(state, "replica-unhealthy")}[SLOT] == 30
+    assert "workload-down" not in alerts(state)
     assert "replicas" in doctor(state)
     assert tables.format_replica_state(rows.replica_rows(state.view(NOW))[0]) == "unhealthy"
 
@@ -71,8 +72,9 @@ def test_healthy_collector_that_loses_lines_is_reported() -> None:
     assert alerts(hub_with_workload({"conditions": (failed,)})) == ["log-forwarding-failed"]
 
 
-def test_one_healthy_replica_is_enough() -> None:
-    assert alerts(hub_with_workload({}, replicas=2)) == []
+def test_a_replica_that_waits_beside_a_healthy_one_is_reported_late() -> None:
+    problems = detected(hub_with_workload({}, replicas=2))
+    assert [(each.kind, each.delay) for each in problems] == [("replica-unhealthy", HOUR)]
 
 
 @pytest.mark.parametrize(
@@ -92,7 +94,7 @@ def test_new_deployment_has_time_to_start_after_a_slow_pull(status, delay) -> No
 
 def test_workload_is_not_down_while_its_old_revision_runs() -> None:
     state = hub_with_workload({"state": "pulling", "healthy": False, "old_running": True})
-    assert alerts(state) == []
+    assert [(each.kind, each.delay) for each in detected(state)] == [("replica-unhealthy", HOUR)]
     kill_n1(state)
     assert alerts(state) == ["workload-down"]
 
@@ -143,7 +145,7 @@ def test_site_without_a_healthy_replica_is_down_although_another_has_one() -> No
         ("failed", "failed", ["job-failed"]),
         ("failed", "interrupted", ["job-failed"]),
         ("running", "failed", ["job-failed"]),
-        ("backing-off", "done", []),
+        ("backing-off", "done", ["replica-unhealthy"]),
         ("ready", "done", []),
         ("done", "failed", []),
     ],
@@ -155,7 +157,7 @@ def test_job_has_failed_until_a_run_succeeds(replica_state, outcome, expected) -
         {"state": replica_state, "healthy": is_healthy, "job": job}, run=NIGHTLY
     )
     assert alerts(state) == expected
-    assert ("jobs" in doctor(state)) == bool(expected)
+    assert ("jobs" in doctor(state)) == ("job-failed" in expected)
 
 
 def idle_job(next_at: float, ended_at: float = NOW, **status: Any) -> HubState:
@@ -248,7 +250,8 @@ def test_starting_run_is_a_problem_only_if_it_is_stuck(run: Run) -> None:
     )
     busy, stuck = NOW + HOUR + 5, NOW + 2 * HOUR
     assert (alerts(at(state, busy), busy), doctor(state, busy)) == ([], set())
-    assert alerts(at(state, stuck), stuck) == (["workload-down"] if run.is_function else [])
+    expected = "workload-down" if run.is_function else "replica-unhealthy"
+    assert alerts(at(state, stuck), stuck) == [expected]
     assert "replicas" in doctor(state, stuck)
 
 

@@ -11,7 +11,7 @@ from edge.api.nodes import ReplicaRow
 from edge.documents import schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.health import Kind
-from edge.model import MIB, DeviceProblem, Run, conditions
+from edge.model import MIB, DeviceProblem, Neighbour, Run, conditions
 from edge.model.jobs import JobStatus
 from edge.model.sickness import Cause
 from edge.services.floating_address import AddressStatus, encode_status
@@ -128,6 +128,26 @@ def revoked_voter(**workload):
     return hub(*map(signed, documents), replicas=(builders.status("web/web.1"),))
 
 
+def cloned():
+    state = hub_with_workload({})
+    state.alarms[N1.id] = "two machines use its key"
+    return state
+
+
+def cut_from_hub():
+    state = offline(hub_with_workload({}), N1)
+    alive = Neighbour(device=N1.id, name="n1", state="alive")
+    state.reports[N2.id] = received_report(N2, neighbours=(alive,))
+    return state
+
+
+def one_of_two(**status):
+    state = hub_with_workload({}, replicas=2)
+    second = builders.status("web/web.2", healthy=False, **status)
+    state.reports[N2.id] = received_report(N2, replicas=(second,))
+    return state
+
+
 def backups(**status):
     return BackupHub().runs(**status).state
 
@@ -156,7 +176,7 @@ STATES = {
         "error",
         "secret-unsealed",
     ),
-    "no voters": (lambda: hub_with_workload({}, failover="strict"), "error", ""),
+    "no voters": (lambda: hub_with_workload({}, failover="strict"), "error", "voter-lost"),
     "revoked voter": (lambda: revoked_voter(failover="strict"), "warning", "voter-lost"),
     "unused revoked voter": (revoked_voter, "notice", ""),
     "lost logs": (
@@ -172,7 +192,15 @@ STATES = {
     "site offline": (lambda: offline(hub(), N1, N2), "warning", ""),
     "device dead": (dead, "error", "device-gone workload-down"),
     "failed over": (lambda: dead(builders.status("web/web.1", term=2)), "warning", ""),
-    "not ready": (lambda: hub(facts=builders.facts(trouble="no Podman")), "error", ""),
+    "not ready": (
+        lambda: hub(facts=builders.facts(trouble="no Podman")),
+        "error",
+        "device-degraded",
+    ),
+    "cloned": (cloned, "error", "device-cloned"),
+    "cut from hub": (cut_from_hub, "error", "device-degraded"),
+    "one of two fails": (lambda: one_of_two(state="backing-off"), "error", "replica-unhealthy"),
+    "one of two waits": (lambda: one_of_two(state="waiting"), "error", "replica-unhealthy"),
     "sick": (lambda: hub(**sick_report(Cause.READ_ONLY_DISK)), "error", "device-sick"),
     "blocked": (blocked, "error", "device-sick"),
     "firewall": (lambda: hub(facts=builders.facts(firewall="ufw")), "error", "device-degraded"),
@@ -189,7 +217,7 @@ STATES = {
     "switch waits for a device": (lambda: switching("offline"), "warning", "rollout-stuck"),
     "switch waits for a busy replica": (lambda: switching("busy"), "notice", ""),
     "switch waits for its turn": (lambda: switching("turn"), "", ""),
-    "switch blocked": (lambda: switching("blocked"), "error", ""),
+    "switch blocked": (lambda: switching("blocked"), "error", "rollout-stuck"),
     "upgrade failed": (lambda: upgrade("failed"), "error", "upgrade-failed"),
     "upgrade blocked": (lambda: upgrade("blocked"), "notice", "upgrade-stuck"),
     "upgrade aborted": (lambda: upgrade("failed", action="abort"), "notice", ""),
@@ -218,10 +246,10 @@ STATES = {
 """Name → a hub's state, its worst severity, and the alerts that it raises if it lasts."""
 
 
-def lasting_alerts(state):
+def lasting_alerts(state, **rows):
     current = lifecycle.AlertState()
     for now in (NOW, NOW + DAY):
-        current = lifecycle.update_alerts(current, detected(state), now)
+        current = lifecycle.update_alerts(current, detected(state, **rows), now)
     return tuple(each.row for each in current.alerts.open)
 
 
@@ -328,6 +356,50 @@ def test_clients_can_read_a_full_condition_whose_device_ids_become_longer_names(
     encoded = msgspec.json.encode(api_rows(state).replicas)
     row = msgspec.json.decode(encoded, type=list[ReplicaRow])[0]
     assert conditions.suggested_command(row).startswith(device.name)
+
+
+NEVER_ERRORS = """
+HUB_SILENT HUB_RECOVERING HUB_KEYS_NOT_BACKED_UP IMAGE_NOT_REPLICATED MESSAGES_REJECTED NO_DEVICES
+DEVICE_UNAVAILABLE DEVICE_LIMITED SITE_UNREACHABLE SITE_TOO_LARGE ADDRESS_STANDBY_MISSING
+MIXED_ARCHITECTURES QUORUM_LOST UNUSED_VOTER_GONE ROTATION_UNFINISHED ROLLOUT_STOPPED SWITCH_PENDING
+UPGRADE_SKIPPED UPGRADE_PAUSED REVISION_UNVERIFIED DEPLOYMENT_STOPPING NO_REPLICAS
+FUNCTION_RUN_FAILED REPLICA_OUTDATED REPLICA_DUPLICATED REPLICA_NOT_EXCLUSIVE RULE_UNMATCHED
+VOLUME_DETACHED MOVE_FAILED DRAIN_UNFINISHED
+"""
+COVERING_ALERTS = {
+    Kind.CRASH_LOOP: {"flapping"},
+    Kind.REPLICA_UNREACHABLE: {"device-gone", "device-sick", "device-degraded"},
+}
+"""The errors without an alert of their own → the alerts of which one fires for their cause."""
+
+
+def test_only_warnings_and_covered_errors_lack_an_alert():
+    silent = {each.name for each in Kind if not (each.alert or each in COVERING_ALERTS)}
+    assert silent == set(NEVER_ERRORS.split())
+
+
+@pytest.mark.parametrize("build", [each[0] for each in STATES.values()], ids=STATES)
+def test_each_error_of_doctor_reaches_the_receivers(build):
+    state = build()
+    raised = {each.kind for each in lasting_alerts(state, restarts={"web/web.1 on n1": 9})}
+    for problem in health.find_problems(api_rows(state)):
+        if problem.severity == "error":
+            expected = COVERING_ALERTS.get(problem.kind, {problem.kind.alert})
+            if problem.kind.alert == "replica-unhealthy":
+                expected |= {"workload-down", "job-failed", "job-missed"}
+            assert raised & expected, problem
+
+
+def test_the_alert_about_a_copied_key_replaces_flapping():
+    (alert,) = lasting_alerts(cloned(), reconnects={"n1": 40})
+    assert (alert.kind, alert.subjects) == ("device-cloned", ("n1",))
+    assert "revoke n1" in alert.advice
+
+
+def test_a_replica_that_keeps_restarting_raises_one_alert():
+    state = one_of_two(state="backing-off", restarts=9)
+    alerts = lasting_alerts(state, restarts={"web/web.2 on n2": 9})
+    assert [each.kind for each in alerts] == ["flapping"]
 
 
 def test_every_kind_of_alert_has_a_problem():

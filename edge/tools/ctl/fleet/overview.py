@@ -17,7 +17,6 @@ from edge.health import FleetRows, Kind, Problem, leaders
 from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
-from edge.health.expiry import is_reminder
 from edge.health.recovery import failover_delay, is_original_lost
 from edge.health.sites import check_reachability
 from edge.model import conditions
@@ -136,8 +135,8 @@ def summarise(
         _rollout(row, verified.get(row.name), replicas[row.name], by_rollout[row.name])
         for row in rows.rollouts
     )
-    has_alert = not all(map(_is_ok, alerts))
-    by_urgency = sorted(alerts, key=lambda e: (_is_ok(e), e.is_resolving, -e.began_at))
+    has_alert = not all(map(health.is_harmless, alerts))
+    by_urgency = sorted(alerts, key=lambda e: (health.is_harmless(e), e.is_resolving, -e.began_at))
     return Overview(
         fleet=rows.ledger.fleet,
         ok=not (problems or has_alert or any(each.state in {"above", "below"} for each in series)),
@@ -283,16 +282,12 @@ def _other_problem(problem: Problem) -> Item:
     return Item(name=name, state=state, ok=False, detail=problem.summary)
 
 
-def _is_ok(alert: AlertRow) -> bool:
-    return alert.is_advisory or is_reminder(alert)
-
-
 def _alert(row: AlertRow) -> Item:
     """Scripts rely on the state `active`, so only the text shows that an alert is resolving."""
     return Item(
         name=row.kind,
         state="active",
-        ok=_is_ok(row),
+        ok=health.is_harmless(row),
         detail=row.text,
         duplicate_of=row.duplicate_of,
     )
