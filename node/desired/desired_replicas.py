@@ -14,7 +14,7 @@ from edge.documents import Deployment, SiteStop
 from edge.documents.operator_signed import ALL_SITES
 from edge.model import ReplicaPlace, Workload, conditions, control_labels, substitution
 from edge.names import DeploymentName, Slot, deployment_of, workload_of
-from edge.placement import volumes
+from edge.placement import layouts, volumes
 from edge.rollout import order
 from edge.runs import dependencies
 from edge.secrets import secret_files, secret_values
@@ -270,8 +270,8 @@ def starts_new_before_stopping_old(
         for (name, number), e in revisions.items()
         if name == deployment.name and number < place.version
     )
-    replaced = (workload_of_replica(place, each) for each in older)
-    if any(each and each.failover == "strict" for each in replaced):
+    replaced = (each for each in older if workload_of_replica(place, each))
+    if any(layouts.stops_first(each, deployment, workload.name) for each in replaced):
         return False
     return not order.clash(workload, deployment.rollout)
 

@@ -60,7 +60,10 @@ def dependency_hold(
     local = {each.workload for each in places.values() if each.deployment == new.name}
     if hold := port_hold(before, after, places):
         return hold
-    if dependencies.is_port_wanted_by_dependency(previous.ports, own.name, workloads, local):
+    frees_port = dependencies.is_port_wanted_by_dependency(
+        previous.ports, own.name, workloads, local
+    )
+    if frees_port or _leaves_strict_while_down(place.slot, previous, own, observed):
         return None
     needs = _local_needs(own, workloads)
     unready = (e.name for e, outcome in needs if not _is_ready(e, outcome, new, places, observed))
@@ -69,6 +72,17 @@ def dependency_hold(
         awaited = site.awaited_by_update(new, own) if site else own.site_needs[0]
     reason = f"revision {place.version} is waiting for {awaited}"
     return Blocker("needs", "blocks update", reason) if awaited else None
+
+
+def _leaves_strict_while_down(
+    slot: str, old: Workload, new: Workload, observed: ObservedState
+) -> bool:
+    """Return whether a replica that does not run would wait in a revision that needs a lease.
+
+    Its whole group would need that lease, and so its dependencies might never start.
+    """
+    is_alive = any(each.slot == slot and each.is_alive for each in observed.containers)
+    return old.failover == "strict" != new.failover and observed.is_complete and not is_alive
 
 
 def without_hardware_waits(observed: ObservedState, dependant: ReplicaRevision) -> ObservedState:

@@ -132,6 +132,9 @@ class Allowance(StrEnum):
     JOB_NOT_REPEATED = (
         "no program has changed since a job succeeded (guides/jobs.md#schedules-and-triggers)"
     )
+    KEPT_BY_SWITCH = (
+        "an unchanged container has not waited for a new job (guides/layout-edits.md#what-happens)"
+    )
     NEED_TIMED_OUT = f"a started site has waited for a dependency as after a boot {UNDOCUMENTED}"
 
 

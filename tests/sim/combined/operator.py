@@ -23,7 +23,7 @@ from tests.sim.combined.script import Command
 
 type EffectCheck = Callable[[Process], Iterable[str]]
 TIMEOUT = "--timeout 60s"
-POSTPONING_ADVICE = ("Finish the rename first", "To keep both, first run")
+POSTPONING_ADVICE = ("Finish the rename first", "To keep both, first run", "has a copy of volume")
 
 
 def deploy_command(table: Table) -> Command:

@@ -7,6 +7,7 @@ from edge.names import workload_of
 from edge.tools.sim.device.runtime import ContainerRun
 from node.failover.loop import IDLE_POLL_INTERVAL
 from node.failover.readiness import DEPENDENCY_WAIT
+from tests.sim.combined import switches
 from tests.sim.combined.counted_runs import counted_revisions
 from tests.sim.combined.effects import REPORT_DELAY
 from tests.sim.combined.facts import Facts, may_have_paused, signed_at
@@ -39,6 +40,7 @@ def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
         excuses = {
             Allowance.JOB_NOT_REPEATED: any(_has_counted_run(facts, e, name, run) for e in later),
             Allowance.NEED_PAUSED: is_stopped,
+            Allowance.KEPT_BY_SWITCH: bool(needed.run) and _is_kept_by_switch(facts, run),
             Allowance.NEED_TIMED_OUT: _has_waited_after_stop(facts, run),
         }
         if not facts.is_excused(excuses):
@@ -71,6 +73,18 @@ def _is_paused_by(facts: Facts, revision: Deployment, name: str, dependant: Cont
     runs = (e for e in facts.runs(revision.name) if workload_of(e.slot) == name and e.node in site)
     has_resumed = any(signed_at(revision) < each.began_at < at for each in runs)
     return facts.has_failed(revision) and not has_resumed
+
+
+def _is_kept_by_switch(facts: Facts, run: ContainerRun) -> bool:
+    """Return whether this only restarts a container that a layout switch has left unchanged."""
+    revision = facts.revision(run)
+    own = (e for e in facts.runs(revision.name) if (e.slot, e.node) == (run.slot, run.node))
+    return any(
+        facts.has_content(each, facts.workload(run))
+        and switches.is_switch(facts, facts.revision(each), revision, run.node)
+        for each in own
+        if each.began_at < run.began_at
+    )
 
 
 def _has_waited_after_stop(facts: Facts, run: ContainerRun) -> bool:

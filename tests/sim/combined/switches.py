@@ -81,10 +81,7 @@ def _breaks_order(
         has_new_rows = _has_other_row(facts, running, new) and _has_other_row(facts, started, old)
         is_successor = program(facts.workload(running)) == program(facts.workload(started))
         is_replaced = is_successor and running.slot not in dict(facts.slots(new))
-        may_overlap = facts.workload(started).order == "start-first"
-        has_volumes = bool(_row(facts, started).volumes) and not may_overlap
-        is_exclusive = running.is_strict or started.is_strict or has_volumes
-        is_same = is_exclusive and (is_replaced or running.slot == started.slot)
+        is_same = is_replaced or running.slot == started.slot
         return running.node == started.node and has_new_rows and is_same
     if running.node == started.node:
         return True

@@ -19,7 +19,7 @@ from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.model.virtual_machines import KVM_DEVICE
 from edge.names import NodeName, Slot, replica_of
-from edge.placement import Held, NodeView, slot_kinds
+from edge.placement import Held, NodeView, layouts, slot_kinds
 from edge.placement.views import SYSTEM_RESERVED_MEMORY
 from edge.rollout import order, strategies, waves
 from edge.rollout.shapes import Rollout
@@ -195,7 +195,11 @@ def _workload_order(inputs: ImpactInput, name: str) -> UpdateOrder:
     if old and old.failover == "strict" and inputs.after.rollout:
         return UpdateOrder(order="stop-first", why=order.never_beside(old))
     paths = inputs.old_image_volumes.get(name, ())
-    return update_order(inputs.new_workloads[name], inputs.after.rollout, paths)
+    usual = update_order(inputs.new_workloads[name], inputs.after.rollout, paths)
+    is_layout_edit = inputs.before and layouts.stops_first(inputs.before, inputs.after, name)
+    if is_layout_edit and usual.order == "start-first":
+        return UpdateOrder(order="stop-first", why="its volumes, group or failover change")
+    return usual
 
 
 def _with_waves_and_orders(
