@@ -1,5 +1,6 @@
-"""Returns a site to the rollback target when its layout switch has failed and paused the rollout.
+"""Returns a site to the rollback target when its layout switch has failed, and no other site does.
 
+That is so if the failure pauses the rollout, or if the site was offline until the rollout was done.
 No device can switch back alone. The rollout treats the site's replicas like ones that their devices
 have rolled back, so it continues without them after `edgectl rollout resume`.
 """
@@ -18,14 +19,20 @@ from hub.rollouts.models import RolloutProgress, RolloutReplica, RolloutScope
 def record_sites(
     spec: RolloutSpec, scope: RolloutScope, memory: RolloutProgress, sites: Mapping[str, Site]
 ) -> RolloutProgress:
-    """Add the sites that must switch back, because the rollout has paused for their failure."""
+    """Add the sites that must switch back, although the rollout is not rolled back."""
     old = spec.previous
-    if old is None or not memory.accused or spec.rollout.on_failure != "pause":
+    if old is None:
         return memory
-    failed = {unit.site for unit in scope.units if unit.slot in memory.accused} - spec.holds.keys()
+    if memory.verdict == "done" and not layouts.spans_sites(old, spec.newest):
+        failed = {unit.site for unit in scope.units if unit.bad}
+        failed -= {unit.site for unit in scope.units if unit.has_migrated}
+    elif spec.rollout.on_failure == "pause":
+        failed = {unit.site for unit in scope.units if unit.slot in memory.accused}
+    else:
+        return memory
     reverted = {
         ANY_SITE if layouts.spans_sites(old, spec.newest) else site
-        for site in failed
+        for site in failed - spec.holds.keys()
         if layouts.needs_switch(old, spec.newest, is_single_device=len(sites[site].devices) <= 1)
     }
     return replace(memory, reverted_sites=tuple(sorted(reverted.union(memory.reverted_sites))))

@@ -163,3 +163,19 @@ def test_device_stops_only_a_constrained_workload_before_its_successor() -> None
         old, new = renamed(settings)
         assert layouts.may_continue(old, "db", new, "store") == expected
     assert not layouts.may_continue(shop(db=STRICT, web=NONE), "db", shop(web=NONE), "web")
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "stops_first"),
+    [
+        (NONE, NONE | DATA, True),
+        (NONE | DATA, NONE, True),
+        (NONE, AVAILABLE, True),
+        (STRICT, AVAILABLE, True),
+        (NONE | DATA, NONE | DATA | UPDATED, False),
+        (AVAILABLE, AVAILABLE | READ_ONLY, False),
+        (AVAILABLE | DATA, AVAILABLE | REPLICATED, False),
+    ],
+)
+def test_edit_that_a_device_makes_alone_stops_first(before, after, stops_first) -> None:
+    assert layouts.stops_first(*edited(PER_SITE | before, PER_SITE | after), "db") == stops_first

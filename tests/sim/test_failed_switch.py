@@ -1,8 +1,9 @@
-"""With ``on_failure = "pause"``, only the sites of a failed layout switch go back."""
+"""If a rollout pauses or is already done, only the sites of a failed layout switch go back."""
 
 import pytest
 
 from edge.tools.ctl.output.exits import ExitCode
+from edge.tools.sim import network
 from edge.tools.sim.results import runner
 from edge.tools.sim.simulation import Simulation
 from tests.sim import commands
@@ -86,3 +87,26 @@ def test_default_rollout_stays_on_migrated_data(world) -> None:
     world.run_for(900)
     assert phase(world) == "paused"
     assert world.container_runs[-1].workload.name == "store"
+
+
+@sites(a=2, b=2)
+@pytest.mark.parametrize(
+    "rollout", [QUICK, QUICK | PAUSE, {}], ids=["rollback", "pause", "default"]
+)
+def test_site_that_fails_after_the_rollout_is_done_switches_back(world, rollout) -> None:
+    assert deploy_per_site(world, "db", 1) == ExitCode.OK
+    uplink = network.links_between_groups(["n3", "n4"], [network.BROKER])
+    world.network.cut_links(uplink)
+    world.run_for(60)
+    settings = {"rollout": rollout} if rollout else {}
+    values = {"fault": "", "site": {"b": {"fault": "crash"}}}
+    deploy(world, {"store": app(2, "@{fault}") | STRICT}, values=values, **settings)
+    world.run_for(30)
+    world.network.restore_links(uplink)
+    world.run_for(240)
+    assert any("store~b" in each.slot for each in world.container_runs)
+    assert_stays(world, {"a": "2", "b": "1"})
+    assert run(world, "doctor") != ExitCode.OK
+
+    assert deploy_per_site(world, "store", 3) == ExitCode.OK
+    assert builds(world) == {"a": "3", "b": "3"}
