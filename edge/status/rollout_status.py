@@ -38,6 +38,12 @@ def is_paused_by_operator(rollout: RolloutRow) -> bool:
     return command.action == "pause" and command.target == rollout.version
 
 
+def count_updated(rollout: RolloutRow) -> int:
+    """Return how many replicas have the new revision or are about to, unless they went back."""
+    new = rollout.version
+    return sum(e.version == new or (e.wanted == new and not e.bad) for e in rollout.units)
+
+
 def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
     """Return why the ``stranded`` devices cannot proceed, and the command that unblocks them."""
     is_rollback = rollout.phase in ROLLBACK_PHASES

@@ -47,10 +47,21 @@ def find_running(row: ReplicaRow, kept: KeptRevisions) -> RunningRevision | None
     workload = revision.workloads_by_name.get(row.workload) if revision else None
     if revision is None or workload is None:
         return RunningRevision(number=row.running_revision)
-    held = next((each for each in workload.held if row.site in each.sites), None)
-    tags = ", ".join(_list_tags(held or workload))
-    number = held.sites[row.site] if held else revision.version
+    tags = ", ".join(_list_tags(_find_hold(workload, row.site) or workload))
+    number = running_number(row, kept)
     return RunningRevision(number=number, tags=tags, note=find_note(kept, number))
+
+
+def running_number(row: ReplicaRow, kept: KeptRevisions) -> int:
+    """Return only the number of `find_running`, or 0; cheap enough for a whole fleet."""
+    revision = kept.get(row.running_revision)
+    workload = revision.workloads_by_name.get(row.workload) if revision else None
+    held = _find_hold(workload, row.site) if workload else None
+    return held.sites[row.site] if held else row.running_revision
+
+
+def _find_hold(workload: Workload, site: str) -> HeldProgram | None:
+    return next((each for each in workload.held if site in each.sites), None)
 
 
 def find_note(kept: KeptRevisions, number: int) -> str:

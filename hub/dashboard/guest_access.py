@@ -33,7 +33,8 @@ ERROR_PAGE_TITLES: dict[int, str] = {
     HTTPStatus.FORBIDDEN: "Access denied",
     HTTPStatus.TOO_MANY_REQUESTS: "Too many attempts",
 }
-NEW_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall` or `--phone`"
+NEW_LINK_HINT = "ask the operator of this system for a new link"
+"""It names no command: the reader may be a customer, who must get a link for one site only."""
 
 
 class SharedDashboardApp:

@@ -23,7 +23,9 @@ def redact_readings(snapshot: DashboardSnapshot) -> DashboardSnapshot:
 def redact_alert(alert: AlertRow) -> AlertRow:
     if alert.kind not in SENSOR_KINDS:
         return alert
-    return replace(alert, text="this link does not show the details", advice="edgectl alerts")
+    problem = "has no recent reading" if alert.kind == "metric-missing" else "is beyond its limit"
+    text = f"a sensor {problem}; this link does not show the details"
+    return replace(alert, text=text, advice="edgectl alerts")
 
 
 def _is_sensor_event(event: Event) -> bool:

@@ -1,12 +1,15 @@
 """One summary per deployment: placement, health and rollout state."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Literal
 
 from msgspec import Struct
 
+from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
-from edge.model import Workload
+from edge.health.deployments import is_stopped
+from edge.model import Workload, conditions
 from edge.util.text_utils import join_truncated, pluralise
 from hub.api.rollout_rows import RolloutSnapshot
 from hub.api.switch_rows import switch_rows
@@ -23,7 +26,14 @@ PHASE_LABELS: dict[Phase, tuple[Badge, str]] = {
     "going-back": ("busy", "revision {version} rolling back"),
     "failed": ("warning", "revision {version} rolled back"),
     "aborted": ("warning", "revision {version} aborted"),
-    "done": ("ok", "done"),
+}
+type RunningState = Literal["stopped", "failing", "downloading", "updating", "done"]
+RUNNING_BADGES: dict[RunningState, Badge] = {
+    "stopped": "ok",
+    "failing": "down",
+    "downloading": "busy",
+    "updating": "busy",
+    "done": "ok",
 }
 FAILOVER_LABELS = {
     "none": "none",
@@ -47,7 +57,10 @@ class DeploymentSummary(Struct, frozen=True, kw_only=True):
     badge: Badge
     """The status badge of the deployment's rollout. Its label is in ``state``."""
     state: str
-    issued_at: float
+    running_state: RunningState
+    """What the replicas make of the newest revision, whatever the phase of its rollout."""
+    nodes: Sequence[str]
+    """The devices on which it is failing, downloading or not yet running."""
 
 
 def summarise_deployments(
@@ -68,7 +81,8 @@ def _summarise(
 ) -> DeploymentSummary:
     rollout = snapshot.find_rollout(newest)
     badges = count_badges(each.badge for each in replicas)
-    badge, state = _rollout_state(newest, replicas, rollout)
+    running_state, affected = _running_state(newest, replicas)
+    badge, state = _rollout_state(newest, rollout, running_state)
     if badge == "ok" and switch_rows(snapshot.fleet.switches, snapshot.fleet.statuses, newest.name):
         badge, state = "busy", "updating"
     failover_modes = (
@@ -85,22 +99,50 @@ def _summarise(
         failover=join_truncated(dict.fromkeys(failover_modes)),
         badge=badge,
         state=state,
-        issued_at=newest.issued_at,
+        running_state=running_state,
+        nodes=sorted({each.node for each in affected if each.node}),
     )
 
 
+def _running_state(
+    newest: Deployment, replicas: Sequence[ReplicaSummary]
+) -> tuple[RunningState, list[ReplicaRow]]:
+    """Return the worst state of the newest revision, and the replicas that are in it."""
+    active = [each for each in replicas if not conditions.is_stopped(each.row)]
+    if is_stopped(newest) or (replicas and not active):
+        return "stopped", []
+    if failing := [each.row for each in active if _has_failed(each, newest.version)]:
+        return "failing", failing
+    rows = [each.row for each in active]
+    if pulling := [each for each in rows if each.state == "pulling"]:
+        return "downloading", pulling
+    behind = [e for e in rows if e.running_revision != newest.version or e.state == "starting"]
+    is_nowhere = len(behind) == len(rows)
+    awaited = [each for each in behind if each.state != "unknown" or is_nowhere]
+    return ("updating" if awaited or is_nowhere else "done"), awaited
+
+
+def _has_failed(replica: ReplicaSummary, version: int) -> bool:
+    """Return whether a revision fails on a replica, or made its device go back to another."""
+    row = replica.row
+    has_gone_back = row.wanted == version and conditions.find(row, conditions.ROLLED_BACK)
+    return bool(has_gone_back) or (replica.is_failing and row.revision == version)
+
+
 def _rollout_state(
-    newest: Deployment, replicas: list[ReplicaSummary], rollout: RolloutState | None
+    newest: Deployment, rollout: RolloutState | None, running_state: RunningState
 ) -> tuple[Badge, str]:
     """Return the badge and label for the newest revision's progress."""
-    if rollout is None:
-        active = (each for each in replicas if each.badge in {"ok", "busy"})
-        is_behind = any(each.row.revision < newest.version for each in active)
-        return ("busy", "updating") if is_behind else ("ok", "done")
+    if rollout is None or rollout.step.memory.phase == "done":
+        return RUNNING_BADGES[running_state], running_state
     memory = rollout.step.memory
-    badge, state = PHASE_LABELS[memory.phase]
+    if memory.phase == "paused" and any(each.bad for each in rollout.scope.units):
+        return "warning", "paused after a failure"
+    badge, label = PHASE_LABELS[memory.phase]
+    if memory.phase == "rolling" and running_state in {"failing", "downloading"}:
+        label += f", {running_state}"
     waves = len(rollout.spec.rollout.waves)
-    return badge, state.format(wave=memory.wave + 1, waves=waves, version=newest.version)
+    return badge, label.format(wave=memory.wave + 1, waves=waves, version=newest.version)
 
 
 def _where(workload: Workload) -> str:

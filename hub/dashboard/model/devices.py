@@ -77,8 +77,8 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
         """Return the deployments that run on the device, with their revisions."""
         if self.state in {"dead", "revoked"}:
             return ""
-        revisions = {e.row.deployment: e.row.revision for e in self.replicas}
-        return join_truncated(f"{name} {version}" for name, version in sorted(revisions.items()))
+        revisions = {(e.row.deployment, e.revision) for e in self.replicas if e.revision}
+        return join_truncated(f"{name} {number}" for name, number in sorted(revisions))
 
     @property
     def down_replicas(self) -> tuple[ReplicaSummary, ...]:
@@ -191,7 +191,7 @@ def _failover_summary(device: DeviceSummary) -> str:
     parts = [f"{down} {is_or_are(len(device.down_replicas))} down until it is back"] if down else []
     if len(device.moved) == 1:
         (only,) = device.moved
-        parts.append(f"{only.row.replica} moved to {only.row.node}")
+        parts.append(f"{only.name} moved to {only.row.node}")
     elif device.moved:
         parts.append(f"{pluralise(len(device.moved), 'replica')} moved")
     return "; ".join(parts)

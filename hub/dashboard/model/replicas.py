@@ -15,6 +15,7 @@ from edge.health import Kind, Problem
 from edge.health.replicas import FAILURE_KINDS
 from edge.model import conditions
 from edge.status import leadership
+from edge.status.running_revisions import KeptRevisions, running_number
 from hub.dashboard.model.badges import DEVICE_BADGES, REPLICA_BADGES, Badge
 
 REPLICA_LABELS: dict[Badge, str] = {
@@ -35,6 +36,10 @@ class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
 
     row: ReplicaRow
     badge: Badge
+    revision: int = 0
+    """The revision whose container runs, as `edgectl ps -o wide` shows it; 0 if none does."""
+    is_failing: bool = False
+    """Whether it was started and does not work, as opposed to being lost with its device."""
 
     @property
     def name(self) -> str:
@@ -51,6 +56,8 @@ class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
         """Return the status text that is shown next to the replica's badge."""
         if self.badge == "offline" and conditions.find(self.row, conditions.MAY_SERVE):
             return "unknown"
+        if self.badge == "busy" and self.row.state == "pulling":
+            return "downloading"
         return "not verified" if self.is_unverified else REPLICA_LABELS[self.badge]
 
     @property
@@ -76,16 +83,26 @@ def summarise_replicas(
     states: Mapping[str, str],
     problems: Sequence[Problem],
     alerts: Iterable[AlertRow] = (),
+    kept: Mapping[str, KeptRevisions] | None = None,
 ) -> dict[str, ReplicaSummary]:
-    """Return a summary of each scheduled replica, by ID; ``states`` has the device states."""
-    failing = _down_replicas(problems, alerts)
+    """Return a summary of each scheduled replica, by ID.
+
+    ``states`` has the devices' states, and ``kept`` each deployment's stored revisions.
+    """
+    failing = {(e.subject.slot, e.subject.node) for e in problems if e.kind in FAILURE_KINDS}
+    down = failing | _replicas_in_outages(problems, alerts)
     best: dict[str, ReplicaSummary] = {}
     wanted: set[str] = set()
     for row in rows:
         if not row.node and states.get(row.replica.partition("@")[2]) == "pending":
             continue  # an unapproved device's replicas are not missing
-        badge: Badge = "down" if (row.slot, row.node) in failing else _badge(row, states)
-        replica = ReplicaSummary(row=row, badge=badge)
+        badge: Badge = "down" if (row.slot, row.node) in down else _badge(row, states)
+        replica = ReplicaSummary(
+            row=row,
+            badge=badge,
+            revision=running_number(row, kept.get(row.deployment, {}) if kept else {}),
+            is_failing=(row.slot, row.node) in failing,
+        )
         if row.wanted:
             wanted.add(row.slot)
         before = best.get(row.slot)
@@ -94,10 +111,12 @@ def summarise_replicas(
     return {slot: replica for slot, replica in best.items() if slot in wanted}
 
 
-def _down_replicas(problems: Sequence[Problem], alerts: Iterable[AlertRow]) -> set[tuple[str, str]]:
-    """Return the ID and device of each replica that fails, or whose outage has raised an alert."""
+def _replicas_in_outages(
+    problems: Sequence[Problem], alerts: Iterable[AlertRow]
+) -> set[tuple[str, str]]:
+    """Return the ID and device of each replica whose outage is certain or has raised an alert."""
     alerting = {(each.kind, name) for each in alerts for name in each.subjects}
-    down = {(e.subject.slot, e.subject.node) for e in problems if e.kind in FAILURE_KINDS}
+    down: set[tuple[str, str]] = set()
     for outage in problems:
         is_alerting = (outage.kind.alert, outage.subject.name) in alerting
         if outage.kind is Kind.WORKLOAD_NOT_READY or (

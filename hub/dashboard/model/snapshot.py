@@ -12,9 +12,10 @@ from msgspec import Struct, field, structs
 from edge import health, trust
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubRow
-from edge.api.nodes import VoucherRow
+from edge.api.nodes import ReplicaRow, VoucherRow
 from edge.health import FleetRows, Kind, Problem
 from edge.health.addresses import SiteAddress, list_addresses
+from edge.names import site_and_number
 from hub.api import health_rows, rollout_rows
 from hub.dashboard.model import deployments, devices, failures, jobs, replicas
 from hub.dashboard.model.deployments import DeploymentSummary
@@ -107,6 +108,17 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
         """Return the devices that run nothing until they are approved."""
         return tuple(each for each in self.devices.values() if each.state == "pending")
 
+    def site_of(self, row: ReplicaRow) -> str:
+        """Return a replica's site. That of an unscheduled one may follow from its name."""
+        if row.site:
+            return row.site
+        device = self.devices.get(row.replica.partition("@")[2])
+        return device.site if device else site_and_number(row.slot)[0]
+
+    def problem_sites(self, problem: Problem) -> set[str]:
+        """Return the affected sites; "" stands for a part that belongs to no site."""
+        return set(map(self.site_of, problem.replicas)) or {problem.subject.site}
+
     def site_devices(self, site: str) -> list[DeviceSummary]:
         """Return a site's devices, except revoked ones."""
         return [e for e in self.devices.values() if e.site == site and e.state != "revoked"]
@@ -118,7 +130,8 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
     rows = health_rows.collect_rows(state, now, view)
     problems = tuple(each for each in health.find_problems(rows) if each.needs_attention)
     states = {row.name: row.state for row in rows.nodes}
-    slots = replicas.summarise_replicas(rows.replicas, states, problems, extras.alerts)
+    kept = {name: state.cache.history.deployments(name) for name in state.ledger.deployments}
+    slots = replicas.summarise_replicas(rows.replicas, states, problems, extras.alerts, kept)
     summaries = devices.summarise_devices(view.fleet, rows, slots)
     failed = failures.find_failures(extras.events)
     return DashboardSnapshot(
@@ -151,8 +164,10 @@ def _unapproved_devices(
     users = {
         (d.name, w.name) for d in ledger.deployments.values() for w in d.workloads if w.all_secrets
     }
-    hosts = {row.node for row in rows.replicas if (row.deployment, row.workload) in users}
+    using = [row for row in rows.replicas if (row.deployment, row.workload) in users]
+    hosts = {row.node or row.replica.partition("@")[2] for row in using}
     sites = {each.site for each in summaries.values() if each.name in hosts}
+    sites.update(site_and_number(row.slot)[0] for row in using)
     sites.update(each.subject.site for each in problems if each.kind.check == "replication")
     pending = (each for each in summaries.values() if each.state == "pending")
     running = (each for each in summaries.values() if each.state not in {"pending", "revoked"})

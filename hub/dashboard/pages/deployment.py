@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.api.deployments import Revision, RolloutRow, UnitRow
+from edge.api.deployments import RolloutRow, UnitRow
 from edge.documents import Deployment
 from edge.model import conditions
 from edge.names import replica_of, site_and_number
@@ -15,6 +15,7 @@ from edge.status.leadership import Leadership, group_by_site, read_leadership
 from edge.status.rollout_status import (
     MAX_SITES_IN_DETAIL,
     ROLLBACK_PHASES,
+    count_updated,
     describe_delays,
     describe_switches,
 )
@@ -22,14 +23,16 @@ from edge.util.text_utils import join_truncated, pluralise
 from hub.api import rollout_rows
 from hub.dashboard.model import jobs
 from hub.dashboard.model.badges import WORST_FIRST, Badge
+from hub.dashboard.model.deployments import DeploymentSummary, RunningState
 from hub.dashboard.model.jobs import JobOnDevice, JobSummary
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PAGE_SIZE
-from hub.dashboard.parts import differences, ports, waves
-from hub.dashboard.parts.attention import SuggestedAction
+from hub.dashboard.parts import attention, differences, ports, revision_list, verdict, waves
+from hub.dashboard.parts.attention import AttentionItem, SuggestedAction
 from hub.dashboard.parts.differences import DiffRow
 from hub.dashboard.parts.ports import PortLink
+from hub.dashboard.parts.revision_list import RevisionEntry
 from hub.dashboard.parts.times import TimeFormatter, format_duration
 from hub.dashboard.parts.waves import RolloutWaveProgress
 from hub.fleet import replication
@@ -37,16 +40,22 @@ from hub.fleet import replication
 REPLICAS_SHOWN_MAX = 20
 """The length of the replica table. If there are more, the least healthy are shown."""
 ROLLOUT_HEADLINES = {
-    "idle": "{new} is rolling out to all devices at once.",
     "rolling": "{new} is in wave {wave} of {waves}.",
     "waiting": "{new} is waiting for {cause}.{opens}",
-    "paused": "{new} is paused. {has} updated, {left} still on revision {old}.",
+    "paused": "{new} is paused. {has} updated, {left} not yet.",
     "promotable": "{new} is running next to revision {old}. Promote or abort it.",
     "going-back": "{new} failed. Rolling back to revision {old}.",
     "failed": "{new} was rolled back to revision {old}.",
     "aborted": "{new} was aborted. All replicas run revision {old}.",
+}
+RUNNING_HEADLINES: dict[RunningState, str] = {
+    "stopped": "{name} is stopped.",
+    "failing": "{new} is failing{where}.",
+    "downloading": "{new} is downloading{where}.",
+    "updating": "{new} is not running yet{where}.",
     "done": "{new} is deployed.",
 }
+"""The headlines of a deployment that has no rollout under way."""
 ACTIVE_ROLLOUT_PHASES = frozenset({"rolling", "waiting", "paused", "promotable"})
 FINISHED_ROLLOUT_PHASES = frozenset({"done", "failed", "aborted", "idle"})
 
@@ -83,6 +92,8 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     title: str
     text: str
     tab: str
+    attention: Sequence[AttentionItem]
+    is_stopped: bool
     waves: Sequence[RolloutWaveProgress]
     limits: Sequence[tuple[str, str]]
     workflows: Sequence[Sequence[JobSummary]]
@@ -99,7 +110,7 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     differences: Sequence[DiffRow]
     steps: Sequence[SuggestedAction]
     machines: Sequence[str]
-    revisions: Sequence[tuple[Revision, Badge | None, str]]
+    revisions: Sequence[RevisionEntry]
 
     @property
     def is_in_progress(self) -> bool:
@@ -117,7 +128,7 @@ def build_page(
     newest = fleet.ledger.deployments[name]
     history = fleet.cache.history
     limits = newest.rollout or rollout_rows.ALL_AT_ONCE_ROLLOUT
-    phase = "switching" if row.phase == "done" and row.switches else row.phase
+    summary = next(each for each in snapshot.deployments if each.name == name)
     is_staged = bool(newest.fallback and (newest.rollout or row.phase != "done"))
     revisions = rollout_rows.list_deployment_revisions(history, name)
     older = (each.version for each in revisions if each.version < newest.version)
@@ -135,11 +146,23 @@ def build_page(
     scheduled = [each for each in replicas if each.row.node]
     if len(scheduled) > REPLICAS_SHOWN_MAX:
         scheduled.sort(key=lambda each: WORST_FIRST.index(each.badge))
+    is_settled = not is_staged or row.phase in {"done", "idle"}
+    title = _settled_title(row, summary) if is_settled else _title(row, replicas, clock)
+    tab = summary.state
+    if summary.badge == "ok" and verdict.needs_attention(snapshot, deployment=name):
+        title = verdict.qualify_headline(title)
+        tab = verdict.ATTENTION_TAB
+    text = _text(row, replicas, is_staged=is_staged) + _running_text(row, replicas)
+    is_stopped = summary.running_state == "stopped"
+    if is_stopped:
+        text = "No replica is meant to run."
     return DeploymentPage(
         row=row,
-        title=_title(row, replicas, clock, is_staged=is_staged),
-        text=_text(row, replicas, is_staged=is_staged) + _data_note(row, newest),
-        tab=f"wave {row.wave} of {row.waves}" if row.phase == "rolling" else phase,
+        title=title,
+        text=text + _data_note(row, newest),
+        tab=tab,
+        attention=attention.deployment_items(snapshot, name),
+        is_stopped=is_stopped,
         waves=waves.rollout_waves(row, limits) if is_staged else (),
         limits=tuple(_limits(row, clock)) if is_staged else (),
         workflows=jobs.group_into_workflows(own_jobs),
@@ -156,33 +179,55 @@ def build_page(
         differences=changes,
         steps=tuple(_steps(row)) if is_staged else (),
         machines=[f"{name}/{each.name}" for each in newest.workloads if each.disk],
-        revisions=tuple(_labelled_revisions(row, revisions)),
+        revisions=revision_list.list_revisions(snapshot, row, summary),
     )
 
 
-def _title(
-    row: RolloutRow, replicas: Sequence[ReplicaSummary], clock: TimeFormatter, *, is_staged: bool
-) -> str:
-    phase = row.phase
-    if phase in {"idle", "done"} and (sites := join_truncated(e.site for e in row.switches)):
-        return f"Revision {row.version} of {row.name} is not running yet at site {sites}."
-    if not is_staged:
-        behind = any(each.row.revision != row.version for each in replicas)
-        phase = "idle" if behind else "done"
-    elif remaining := join_truncated(row.nodes_not_rolled_back):
-        return f"Revision {row.version} of {row.name} is not rolled back on {remaining}."
-    updated, left = waves.count_updated_replicas(row)
+def _settled_title(row: RolloutRow, summary: DeploymentSummary) -> str:
+    new = f"Revision {row.version} of {row.name}"
+    if sites := join_truncated(each.site for each in row.switches):
+        return f"{new} is not running yet at site {sites}."
+    where = f" on {join_truncated(summary.nodes)}" if summary.nodes else ""
+    return RUNNING_HEADLINES[summary.running_state].format(new=new, name=row.name, where=where)
+
+
+def _title(row: RolloutRow, replicas: Sequence[ReplicaSummary], clock: TimeFormatter) -> str:
+    new = f"Revision {row.version} of {row.name}"
+    if remaining := join_truncated(row.nodes_not_rolled_back):
+        return f"{new} is not rolled back on {remaining}."
+    if row.phase == "paused" and (failed := _failed_nodes(row)):
+        return f"{new} failed on {failed}, and is paused."
+    if row.phase == "going-back" and revision_list.is_aborted(row, row.version):
+        return f"{new} was aborted. Rolling back to revision {row.fallback}."
+    updated = sum(each.row.running_revision == row.version for each in replicas)
     opens = f" The next window opens at {clock.minute_time(row.deadline)}." if row.deadline else ""
-    return ROLLOUT_HEADLINES[phase].format(
-        new=f"Revision {row.version} of {row.name}",
+    return ROLLOUT_HEADLINES[row.phase].format(
+        new=new,
         old=row.fallback,
         wave=row.wave,
         waves=row.waves,
         has=pluralise(updated, "replica"),
-        left=left,
+        left=len(replicas) - updated,
         cause=describe_delays(each.waits_for for each in row.units),
         opens=opens,
     )
+
+
+def _failed_nodes(row: RolloutRow) -> str:
+    return join_truncated(sorted({each.node for each in row.units if each.bad}))
+
+
+def _running_text(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> str:
+    """Count the replicas of each revision that runs, unless all run the newest."""
+    counts = Counter(e.revision for e in replicas if e.revision and e.badge != "down")
+    parts = [
+        f"{_replicas_verb(count, 'runs', 'run')} revision {number}"
+        for number, count in sorted(counts.items(), reverse=True)
+    ]
+    text = f" {join_truncated(parts)}." if counts.keys() - {row.version} else ""
+    if pulling := sum(each.row.state == "pulling" for each in replicas):
+        text += f" {_replicas_verb(pulling, 'is', 'are')} downloading."
+    return text
 
 
 def _text(row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: bool) -> str:
@@ -235,7 +280,7 @@ def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterat
         if unit and not is_over and _is_pending(row, unit):
             badge = waves.replica_progress_badge(row, unit)
             busy = "rolling back" if row.phase == "going-back" else "updating"
-            labels = {"down": "failed", "offline": "offline", "busy": busy}
+            labels = {"down": "update failed", "offline": "offline", "busy": busy}
             state = labels.get(badge, "waiting")
             text = _progress_text(row, unit)
         elif replica.badge != "ok":
@@ -312,18 +357,34 @@ def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
         return unit.reason
     if unit.healthy and unit.version == row.version:
         return f"healthy on revision {row.version}, but the bake time has not passed yet"
+    if unit.state == "pulling":
+        return f"downloading revision {unit.version}"
     return f"{unit.state or 'serving'}, revision {unit.version}" if unit.version else unit.state
 
 
 def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
     """Yield the `edgectl rollout` commands that the operator can run now, with their effects."""
-    updated, left = waves.count_updated_replicas(row)
+    updated = count_updated(row)
+    left = sum(row.version not in {e.version, e.wanted} and not e.bad for e in row.units)
+    failed = _failed_nodes(row) if row.phase == "paused" else ""
     new = row.version
     old = row.fallback
 
     def action(name: str, hint: str, text: str) -> SuggestedAction:
         return SuggestedAction(name, hint, text, f"edgectl rollout {name.lower()} {row.name}")
 
+    text = f"{_replicas_verb(updated, 'rolls', 'roll')} back to revision {old}."
+    if not updated:
+        text = f"All replicas stay on revision {old}."
+    abort = action("Abort", f"roll back to revision {old}", f"{text} This cannot be undone.")
+    if failed:
+        yield abort
+        text = (
+            f"Revision {new} has failed on {failed}, and {_replicas_verb(left, 'gets', 'get')} it"
+            " anyway. If no device has passed the health checks, the next wave starts without them."
+        )
+        yield action("Resume", "skip the failure and continue", text)
+        return
     if row.phase in {"rolling", "waiting"}:
         text = f"{_replicas_verb(left, 'stays', 'stay')} on revision {old} until you resume."
         yield action("Pause", "start no more updates", f"Started updates finish. {text}")
@@ -337,34 +398,9 @@ def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
             text = f"Switches to revision {new} and stops revision {old}."
         yield action("Promote", f"continue the rollout before wave {row.wave} is verified", text)
     if row.phase in ACTIVE_ROLLOUT_PHASES:
-        text = f"{_replicas_verb(updated, 'rolls', 'roll')} back to revision {old}."
-        yield action("Abort", f"roll back to revision {old}", f"{text} This cannot be undone.")
+        yield abort
 
 
 def _replicas_verb(count: int, one: str, many: str) -> str:
     """Return a count of replicas followed by the singular or plural verb."""
     return f"{pluralise(count, 'replica')} {one if count == 1 else many}"
-
-
-def _labelled_revisions(
-    row: RolloutRow, revisions: Sequence[Revision]
-) -> Iterator[tuple[Revision, Badge | None, str]]:
-    """Yield the stored revisions with badge and label, newest first."""
-    labels: dict[str, tuple[Badge, str]] = {
-        "failed": ("warning", "rolled back"),
-        "aborted": ("warning", "aborted"),
-        "going-back": ("warning", "rolling back"),
-        "done": ("ok", "deployed"),
-        "idle": ("ok", "latest"),
-    }
-    for revision in reversed(revisions):
-        if revision.deleted:
-            yield revision, None, "deleted"
-        elif revision.version == row.version:
-            yield revision, *labels.get(row.phase, ("busy", "rolling out"))
-        elif revision.is_rolled_back:
-            yield revision, "warning", "rolled back"
-        elif revision.version == row.fallback:
-            yield revision, "ok", "rollback target"
-        else:
-            yield revision, None, "replaced"

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.health import Kind
 from edge.util.text_utils import pluralise
 from hub.dashboard.model.badges import DEVICE_FILTER_LABELS, WORST_FIRST, Badge, count_badges
 from hub.dashboard.model.deployments import DeploymentSummary
@@ -34,6 +35,9 @@ TILE_STYLES: dict[Badge, tuple[str, str]] = {
 }
 """A site's worst badge → the CSS class and the label of its tile."""
 FAULT_BADGES = TILE_STYLES.keys() - {"new"}
+
+DeploymentRow = tuple[DeploymentSummary, Sequence[FleetRevision]]
+"""A deployment, and the revisions that its sites run."""
 
 
 class SiteTile(Struct, frozen=True, kw_only=True):
@@ -73,13 +77,7 @@ class FleetPage(Struct, frozen=True, kw_only=True):
     row_count: int
     jobs: Sequence[JobSummary]
     more_jobs: int
-    deployments: Sequence[DeploymentSummary]
-    revisions: Mapping[str, Sequence[FleetRevision]]
-    """Deployment name → the revisions that its sites run."""
-
-    @property
-    def deployment_rows(self) -> Sequence[tuple[DeploymentSummary, Sequence[FleetRevision]]]:
-        return [(each, self.revisions.get(each.name, ())) for each in self.deployments]
+    deployment_rows: Sequence[DeploymentRow]
 
 
 def build_page(
@@ -113,9 +111,13 @@ def build_page(
         row_count=len(matching),
         jobs=snapshot.jobs[:PAGE_SIZE],
         more_jobs=len(snapshot.jobs[PAGE_SIZE:]),
-        deployments=snapshot.deployments,
-        revisions=revisions.count_fleet_revisions(snapshot),
+        deployment_rows=list_deployment_rows(snapshot),
     )
+
+
+def list_deployment_rows(snapshot: DashboardSnapshot) -> list[DeploymentRow]:
+    running = revisions.count_fleet_revisions(snapshot)
+    return [(each, running.get(each.name, ())) for each in snapshot.deployments]
 
 
 def site_tiles(devices: Iterable[DeviceSummary], snapshot: DashboardSnapshot) -> list[SiteTile]:
@@ -124,13 +126,19 @@ def site_tiles(devices: Iterable[DeviceSummary], snapshot: DashboardSnapshot) ->
     Sites under maintenance are not highlighted.
     """
     alerting = snapshot.alerting_sites
+    critical = {site for e in snapshot.extras.alerts if e.is_critical for site in e.sites}
+    faults = (e for e in snapshot.problems if e.kind is not Kind.REPLICA_PENDING)
+    troubled = {site for e in faults if e.code != "pending" for site in snapshot.problem_sites(e)}
     tiles = []
     for site, members in group_by_site(devices):
         tile = _tile(site, members)
         if site in snapshot.maintenance:
             tile = _under_maintenance(tile)
-        elif site in alerting and tile.badge not in FAULT_BADGES:
-            tile = replace(tile, tint="tint-warning", badge="warning", state="alert")
+        elif site in alerting and site in critical and tile.badge not in {"down", "offline"}:
+            tile = replace(tile, tint="tint-down", badge="down", state="alert")
+        elif (site in alerting or site in troubled) and tile.badge not in FAULT_BADGES:
+            state = "alert" if site in alerting else "problem"
+            tile = replace(tile, tint="tint-warning", badge="warning", state=state)
         tiles.append(tile)
     return tiles
 

@@ -14,7 +14,7 @@ from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, as_sentence, is_or_are, strip_site_prefix
 from hub.dashboard.model.replicas import REPLICA_LABELS, ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
-from hub.dashboard.parts import attention, event_log, ports
+from hub.dashboard.parts import attention, event_log, ports, verdict
 from hub.dashboard.parts.attention import AttentionItem, SuggestedAction
 from hub.dashboard.parts.event_log import DeviceLogEntry
 from hub.dashboard.parts.ports import PortLink
@@ -56,6 +56,7 @@ class NodePage(Struct, frozen=True, kw_only=True):
 
     device: DeviceSummary
     title: str
+    tab: str
     text: Sequence[tuple[Badge, str]]
     """The number of replicas in each state, as a status badge and text, worst first."""
     reason: str
@@ -82,9 +83,14 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
     is_trusted = not is_unapproved and device.state != "revoked"
     title = f"{name} {DEVICE_STATE_HEADLINES.get(device.state, f'is {device.state}')}."
     notices = attention.site_notices(snapshot, device.site, {name})
+    is_troubled = device.state == "ready" and (
+        verdict.needs_attention(snapshot, node=name)
+        or any(each.badge in {"down", "warning"} for each in notices)
+    )
     return NodePage(
         device=device,
-        title=attention.qualify_headline(title, notices) if device.state == "ready" else title,
+        title=verdict.qualify_headline(title) if is_troubled else title,
+        tab=verdict.ATTENTION_TAB if is_troubled else device.state,
         text=tuple(_replica_counts(device)),
         reason=as_sentence(device.reason),
         attention=notices,

@@ -69,7 +69,7 @@ def _node(request: PageRequest, name: str) -> RenderedPage:
     page = node.build_page(request.snapshot, name, request.clock)
     if page is None:
         return _missing(request, name, request.snapshot.devices, "nodes")
-    title = _tab(request, page.device.state, name)
+    title = _tab(request, page.tab, name)
     return _in_layout(request, "node.html", "Fleet", [page.device], title=title, page=page)
 
 
@@ -92,6 +92,12 @@ def _deployment(request: PageRequest, name: str) -> RenderedPage:
     hosts = {e.row.node for e in request.snapshot.replicas.values() if e.row.deployment == name}
     devices = [each for each in request.snapshot.devices.values() if each.name in hosts]
     return _in_layout(request, "deployment.html", "Rollouts", devices, title=title, page=page)
+
+
+def _deployments(request: PageRequest, _name: str) -> RenderedPage:
+    rows = fleet.list_deployment_rows(request.snapshot)
+    title = f"Rollouts · {request.snapshot.fleet}"
+    return _in_layout(request, "deployments.html", "Rollouts", title=title, rows=rows)
 
 
 def _metrics(request: PageRequest, _name: str) -> RenderedPage:
@@ -119,7 +125,8 @@ def _enrol(request: PageRequest, _name: str) -> RenderedPage:
 def _wall(request: PageRequest, _name: str) -> RenderedPage:
     page = fleet.build_page(request.snapshot, PageFilters(), request.clock)
     changing = [e for e in request.snapshot.deployments if e.badge != "ok"][:WALL_ROLLOUTS_MAX]
-    values = {"title": f"Wall · {request.snapshot.fleet}", "page": page, "changing": changing}
+    title = _tab(request, page.headline.tab, request.snapshot.fleet)
+    values = {"title": title, "page": page, "changing": changing}
     return _in_layout(request, "wall.html", "Wall", is_wall=True, **values)
 
 
@@ -169,13 +176,10 @@ def _in_layout(
 
 
 def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:
-    """Return the menu; "Rollouts" links to the newest deployment."""
-    newest = max(snapshot.deployments, key=lambda each: each.issued_at, default=None)
-    rollouts = f"/deployments/{newest.name}" if newest else "/#deployments"
     return (
         MenuEntry(name="Fleet", href="/"),
         MenuEntry(name="Metrics", href="/series"),
-        MenuEntry(name="Rollouts", href=rollouts),
+        MenuEntry(name="Rollouts", href="/deployments"),
         MenuEntry(name="Events", href="/events"),
         MenuEntry(name="New devices", href="/enrol", count=len(snapshot.unapproved_devices)),
         MenuEntry(name="Wall", href="/wall"),
@@ -185,6 +189,7 @@ def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:
 PAGES: Mapping[str, Callable[[PageRequest, str], RenderedPage]] = {
     "/": _fleet,
     "/charts": _metrics,
+    "/deployments": _deployments,
     "/enrol": _enrol,
     "/events": _events,
     "/series": _metrics,

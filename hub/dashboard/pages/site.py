@@ -13,9 +13,10 @@ from hub.api.takeover_reasons import FailoverCandidates, FailoverCheckInput
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.failures import DeviceFailure
+from hub.dashboard.model.replicas import ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PageFilters
-from hub.dashboard.parts import attention, mesh, revisions, services, timeline, values
+from hub.dashboard.parts import attention, mesh, revisions, services, timeline, values, verdict
 from hub.dashboard.parts.attention import AttentionItem
 from hub.dashboard.parts.mesh import MeshDiagram
 from hub.dashboard.parts.revisions import SiteRevision
@@ -69,13 +70,17 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
     worst, count = next(iter(badges.items()))
     online = sum(each.state not in {"dead", "offline", "pending"} for each in devices)
     statuses = snapshot.rollouts.fleet.statuses
-    state = "alert" if name in snapshot.alerting_sites else "healthy"
+    is_well = not verdict.needs_attention(snapshot, site=name)
+    state = "healthy" if is_well else verdict.ATTENTION_TAB
+    unplaced = [e for e in snapshot.replicas.values() if not e.row.node]
+    replicas = [replica for each in devices for replica in each.replicas]
+    replicas += (each for each in unplaced if snapshot.site_of(each.row) == name)
     names = {each.name for each in devices}
     notices = attention.site_notices(snapshot, name, names, is_site_page=True)
     return SitePage(
         name=name,
-        title=_title(name, devices, notices),
-        text=_text(devices),
+        title=_title(name, devices, replicas, is_well=is_well),
+        text=_text(devices, replicas),
         address=snapshot.addresses.get(name),
         tab=state if worst == "ok" else f"{count} {worst}",
         attention=notices,
@@ -104,13 +109,19 @@ def _timeline(snapshot: DashboardSnapshot, site: str) -> FailoverTimeline | None
     for failure in snapshot.failures:
         if failure.site == site and snapshot.taken_at - failure.at < DAY:
             device = snapshot.devices.get(failure.peer)
-            bound = [e.row.workload for e in device.replicas if e.is_bound] if device else []
+            bound = [e.workload for e in device.replicas if e.is_bound] if device else []
             if drawn := timeline.build_timeline(failure, bound):
                 return drawn
     return None
 
 
-def _title(name: str, devices: Sequence[DeviceSummary], notices: Sequence[AttentionItem]) -> str:
+def _title(
+    name: str,
+    devices: Sequence[DeviceSummary],
+    replicas: Sequence[ReplicaSummary],
+    *,
+    is_well: bool,
+) -> str:
     if all(each.state == "offline" for each in devices):
         return f"{name} is offline."
     if all(each.state == "pending" for each in devices):
@@ -118,14 +129,13 @@ def _title(name: str, devices: Sequence[DeviceSummary], notices: Sequence[Attent
     dead = [each.short_name for each in devices if each.state == "dead"]
     if dead:
         return f"{name} is running without {join_truncated(dead)}."
-    if down := sum(len(each.down_replicas) for each in devices):
+    if down := sum(each.badge == "down" for each in replicas):
         return f"{name}: {pluralise(down, 'replica')} down."
-    return attention.qualify_headline(f"{name} is up.", notices)
+    return f"{name} is up." if is_well else verdict.qualify_headline(f"{name} is up.")
 
 
-def _text(devices: Sequence[DeviceSummary]) -> str:
+def _text(devices: Sequence[DeviceSummary], replicas: Sequence[ReplicaSummary]) -> str:
     """Summarise how many replicas are healthy, down and moved."""
-    replicas = [replica for each in devices for replica in each.replicas]
     badges = count_badges(each.badge for each in replicas)
     unverified = sum(each.is_unverified for each in replicas)
     healthy = badges.get("ok", 0) - unverified

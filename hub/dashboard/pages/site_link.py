@@ -16,7 +16,7 @@ from hub.dashboard.model.badges import DEVICE_BADGES, Badge
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.rendering import render
-from hub.dashboard.parts import freshness
+from hub.dashboard.parts import freshness, verdict
 from hub.dashboard.parts.freshness import WarningBanner
 from hub.dashboard.parts.times import TimeFormatter
 
@@ -67,12 +67,14 @@ def build_page(
     replicas = [
         StatusRow(name=each.workload, badge=each.badge, state=each.state, node=each.row.node)
         for _, each in sorted(snapshot.replicas.items())
-        if replica_site(each.row, ledger) == site
+        if replica_site(replace(each.row, site=snapshot.site_of(each.row)), ledger) == site
     ]
     known = alerts or Alerts()
     banners = freshness.list_banners(snapshot, clock, members)
     is_complete = alerts is not None and not banners
     state = _describe_state(devices, replicas, known.alerts)
+    if not state and verdict.needs_attention(snapshot, site=site):
+        state = "needs attention"
     title = f"{site} {state or ('is up' if is_complete else 'is being checked')}."
     return SiteLinkPage(
         name=site,

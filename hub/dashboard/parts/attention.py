@@ -28,6 +28,7 @@ from hub.dashboard.model.devices import (
     is_or_are,
 )
 from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.parts import verdict
 from hub.dashboard.parts.times import TimeFormatter
 
 SITE_OUTAGE_WINDOW = 2.0
@@ -47,8 +48,6 @@ SYMPTOM_KINDS = OUTAGE_KINDS | {Kind.SITE_UNREACHABLE, Kind.REPLICA_UNREACHABLE}
 """Problems that follow from those of single devices or replicas, which are listed instead."""
 SENSOR_TITLES = {"metric-limit": "Readings out of range", "metric-missing": "Readings missing"}
 BADGE_BY_KIND: dict[Kind, Badge] = {
-    Kind.NO_MATCHING_DEVICE: "down",
-    Kind.WORKLOAD_NOT_READY: "down",
     Kind.ADDRESS_DOWN: "down",
     Kind.ADDRESS_CONFLICT: "down",
     Kind.AWAITING_PROMOTION: "new",
@@ -79,13 +78,28 @@ class AttentionItem(Struct, frozen=True, kw_only=True):
 def list_items(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
     """Return the fleet's problems and other alerts, except at sites under maintenance."""
     silenced = snapshot.maintenance.keys()
+    problems = (e for e in snapshot.problems if e.code == "pending" or e.sites - silenced)
+    alerts = (e for e in _other_alerts(snapshot) if not e.sites or set(e.sites) - silenced)
+    return _build_items(problems, alerts, snapshot)
+
+
+def deployment_items(snapshot: DashboardSnapshot, name: str) -> tuple[AttentionItem, ...]:
+    """Return a deployment's problems, except those that its headline and tables describe."""
+    own = (each for each in snapshot.problems if each.subject.deployment == name)
+    shown_elsewhere = FAILURE_KINDS | {Kind.REPLICA_PENDING, Kind.ROLLOUT_STOPPED}
+    alerts = (e for e in _other_alerts(snapshot) if verdict.is_about_deployment(e, name))
+    return _build_items((e for e in own if e.kind not in shown_elsewhere), alerts, snapshot)
+
+
+def _build_items(
+    problems: Iterable[Problem], alerts: Iterable[AlertRow], snapshot: DashboardSnapshot
+) -> tuple[AttentionItem, ...]:
     by_state = defaultdict(list)
     failing = []
     unschedulable = []
     others = []
-    for problem in snapshot.problems:
-        is_pending = problem.kind in STATE_KINDS and problem.code == "pending"
-        if problem.kind in SYMPTOM_KINDS or (problem.sites <= silenced and not is_pending):
+    for problem in problems:
+        if problem.kind in SYMPTOM_KINDS:
             continue
         if problem.kind in STATE_KINDS and problem.code != "leaving":
             state = "isolated" if DEVICE_BADGES[problem.code] == "isolated" else problem.code
@@ -103,9 +117,10 @@ def list_items(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
         *_unschedulable(unschedulable),
         *_offline(by_state["offline"], snapshot.devices.values()),
         *_isolated(by_state["isolated"]),
-        *_awaiting_approval([*by_state["pending"], *_unapproved_standbys(others, snapshot)]),
+        *_awaiting_approval(
+            [*by_state["pending"], *awaited_approvals([*unschedulable, *others], snapshot)]
+        ),
     ]
-    alerts = (e for e in _other_alerts(snapshot) if not e.sites or set(e.sites) - silenced)
     for item in (*_group(others, snapshot), *(_alert_item(each, snapshot) for each in alerts)):
         _add_item(items, item)
     return _sort_by_severity(items)
@@ -164,9 +179,11 @@ def _dead(dead: Iterable[DeviceSummary], problems: Iterable[Problem]) -> Iterato
             text = f"{outage} until {back}{also}{where}. Check its power and network."
             brief = f"{outage}{also}."
         else:
-            covered = "a neighbour took over" if moved else "the device had no replicas to run"
+            moves = (f"{e.name} moved to {e.row.node}" for device in group for e in device.moved)
+            covered = join_truncated(moves) or "the device had no replicas to run"
             brief = as_sentence(covered)
             text = brief if site in outage_sites else f"No service is down: {covered}."
+            text += " Check its power and network."
         yield AttentionItem(
             badge="down" if down else "warning",
             title=f"{subject} {is_or_are(len(group))} dead",
@@ -174,6 +191,7 @@ def _dead(dead: Iterable[DeviceSummary], problems: Iterable[Problem]) -> Iterato
             at=max(each.since for each in group),
             text=text,
             brief=brief,
+            advice=f"If it has failed, run `edgectl node replace {group[0].name}`.",
             devices=_names(group),
         )
 
@@ -258,24 +276,37 @@ def _isolated(isolated: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         )
 
 
-def _unapproved_standbys(
+def awaited_approvals(
     problems: Iterable[Problem], snapshot: DashboardSnapshot
 ) -> list[DeviceSummary]:
-    """Return the running, unapproved devices at sites that lack a copy. Others may need none."""
-    sites = {each.subject.site for each in problems if each.kind.check == "replication"}
-    return [e for e in snapshot.unapproved_devices if e.site in sites and e.state == "ready"]
+    """Return the running, unapproved devices that a copy or a replica with secrets may wait for."""
+    sites = set()
+    for problem in problems:
+        if problem.kind.check == "replication" or _may_lack_secret(problem, snapshot):
+            sites |= snapshot.problem_sites(problem)
+    running = (each for each in snapshot.unapproved_devices if each.state == "ready")
+    return [each for each in running if sites & {each.site, ""}]
+
+
+def _may_lack_secret(problem: Problem, snapshot: DashboardSnapshot) -> bool:
+    if problem.kind is not Kind.REPLICA_UNSCHEDULABLE:
+        return False
+    deployment = snapshot.rollouts.fleet.ledger.deployments.get(problem.subject.deployment)
+    workload = deployment.workloads_by_name.get(problem.subject.workload) if deployment else None
+    return bool(workload and workload.all_secrets)
 
 
 def _awaiting_approval(devices: Sequence[DeviceSummary]) -> Iterator[AttentionItem]:
     if devices:
         sites = join_truncated(site for site, _ in group_by_site(devices))
+        subject = devices[0].name if len(devices) == 1 else f"{len(devices)} devices"
         fingerprints = "their fingerprints" if len(devices) > 1 else "its fingerprint"
         yield AttentionItem(
             badge="new",
-            title=f"{pluralise(len(devices), 'device')} awaiting approval",
+            title=f"{subject} awaiting approval",
             href="/enrol",
             at=max(each.since for each in devices),
-            text=f"At {sites}. Compare {fingerprints}.",
+            text=f"At {sites}. Compare {fingerprints}, and approve.",
         )
 
 
@@ -285,23 +316,24 @@ def site_notices(
     """Return the "Needs attention" items for a site's page or a device's page.
 
     They are the site's maintenance and address notices, and the faults and alerts of ``devices``. A
-    site's page also gets the site's other problems. The states of devices and replicas are left
-    out, because both pages show them elsewhere.
+    site's page also gets the site's other problems. The states of devices are left out, because
+    both pages show them elsewhere, as a device's page does those of its replicas.
     """
-    shown_elsewhere = STATE_KINDS | SYMPTOM_KINDS
     own = []
     for problem in snapshot.problems:
         subject = problem.subject
-        if problem.kind in shown_elsewhere or (subject.slot and problem.kind.check == "replicas"):
+        is_replica = subject.slot and problem.kind.check == "replicas"
+        if problem.kind in STATE_KINDS or (is_replica and not is_site_page):
             continue
-        is_for_site = subject.site == site and (is_site_page or problem.kind.check == "address")
+        is_here = site in snapshot.problem_sites(problem)
+        is_for_site = is_here and (is_site_page or problem.kind.check == "address")
         if is_for_site or _device_of(subject, snapshot) in devices:
             own.append(problem)
-    items = list(_group(own, snapshot))
+    items = list(_build_items(own, (), snapshot))
     for alert in _other_alerts(snapshot):
         item = _alert_item(alert, snapshot)
-        is_own_sensor = alert.kind in SENSOR_KINDS and site in alert.sites
-        if is_own_sensor or not item.devices.isdisjoint(devices):
+        is_for_site = site in alert.sites and (is_site_page or alert.kind in SENSOR_KINDS)
+        if is_for_site or not item.devices.isdisjoint(devices):
             items.append(item)
     return (*_maintenance(snapshot, site), *_sort_by_severity(items))
 
@@ -310,13 +342,6 @@ def _device_of(subject: Subject, snapshot: DashboardSnapshot) -> str:
     """Return the device that a problem is on, even if its subject is a replica or a volume."""
     replica = snapshot.replicas.get(subject.name)
     return subject.node or (replica.row.node if replica else subject.name.partition("@")[2])
-
-
-def qualify_headline(title: str, items: Iterable[AttentionItem]) -> str:
-    """Append "but needs attention" to a headline such as "lab is up." if problems are listed."""
-    if any(each.badge in {"down", "warning"} for each in items):
-        return f"{title.removesuffix('.')}, but needs attention."
-    return title
 
 
 def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionItem]:
@@ -343,12 +368,14 @@ def _group(problems: Iterable[Problem], snapshot: DashboardSnapshot) -> Iterator
         at = began.get((kind.alert or "", subjects[0].name), 0.0)
         if kind.check == "rollouts" and (rollout := snapshot.rollouts.rollouts.get(deployment)):
             at = rollout.step.memory.since
-        is_down = kind is Kind.REPLICA_PENDING and any(
-            _is_shown_as_down(e, snapshot) for e in group
-        )
+        is_down = any(map(verdict.is_critical, group))
+        if kind is Kind.REPLICA_PENDING:
+            is_down = any(_is_shown_as_down(each, snapshot) for each in group)
+        unnamed = {each.site for each in subjects if each.site not in each.name}
+        place = f" at {join_truncated(sorted(unnamed))}" if unnamed else ""
         yield AttentionItem(
             badge="down" if is_down else BADGE_BY_KIND.get(kind, "warning"),
-            title=f"{join_truncated(each.name for each in subjects)}: {kind.title}",
+            title=f"{join_truncated(each.name for each in subjects)}: {kind.title}{place}",
             href=_href(subjects, snapshot),
             at=at,
             text=_format_summary(group[0].summary, subjects),
@@ -360,7 +387,7 @@ def _group(problems: Iterable[Problem], snapshot: DashboardSnapshot) -> Iterator
 def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
     subjects = [_alert_subject(alert, name, snapshot) for name in alert.subjects]
     item = AttentionItem(
-        badge="down" if alert.kind in {"workload-down", "hub-write-failed"} else "warning",
+        badge="down" if alert.is_critical else "warning",
         title=f"{join_truncated(alert.subjects)}: {alert.kind.replace('-', ' ')}",
         href=_href(subjects, snapshot),
         at=alert.began_at,
@@ -372,7 +399,10 @@ def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
         place = f" at {join_truncated(alert.sites)}" if alert.sites else ""
         item = replace(item, title=title + place, text=f"{alert.text}.")
     if alert.is_resolving:
-        return replace(item, badge="busy", title=f"Recovered: {item.title}", advice="")
+        deployed = snapshot.rollouts.fleet.ledger.deployments
+        is_deleted = all("/" in e.name and e.deployment not in {"", *deployed} for e in subjects)
+        outcome = "Deleted" if is_deleted else "Recovered"
+        return replace(item, badge="busy", title=f"{outcome}: {item.title}", advice="")
     return item
 
 

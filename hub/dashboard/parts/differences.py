@@ -4,6 +4,7 @@ from msgspec import Struct
 
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.model.control_labels import SCALED_LABEL, STOPPED_LABEL
 from edge.status import revision_diff
 from edge.status.revision_diff import FieldDiff
 from edge.util.text_utils import to_single_line
@@ -11,6 +12,8 @@ from edge.util.text_utils import to_single_line
 VALUE_MAX_CHARS = 120
 CONTEXT_CHARS = 20
 """How many unchanged characters to show before the first difference in a long value."""
+INTERNAL_PATHS = frozenset({f"prefer.{STOPPED_LABEL}", f"prefer.{SCALED_LABEL}"})
+"""They record the settings that `edgectl stop` or `scale` replaced, which have their own rows."""
 
 
 class DiffRow(Struct, frozen=True, kw_only=True):
@@ -33,9 +36,10 @@ def diff_rows(before: Deployment | None, after: Deployment) -> tuple[DiffRow, ..
 
 def _changed_fields(old: Workload | None, new: Workload | None) -> list[FieldDiff]:
     """Return a workload's changed fields, or all non-default ones if it was added or removed."""
-    fields = revision_diff.diff_fields(old, new, is_verbatim=True)
+    changed = revision_diff.diff_fields(old, new, is_verbatim=True)
+    fields = [each for each in changed if each.path not in INTERNAL_PATHS]
     if (workload := old or new) is None or (old and new):
-        return list(fields)
+        return fields
     defaults = Workload(name=workload.name, image=workload.image)
     shown = {each.path for each in revision_diff.diff_fields(defaults, workload)} | {"image"}
     return [field for field in fields if field.path in shown]

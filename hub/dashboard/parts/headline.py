@@ -10,6 +10,7 @@ from edge.util.text_utils import pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.parts import attention, verdict
 from hub.dashboard.parts.attention import SENSOR_TITLES
 
 UNREACHABLE_BADGES: frozenset[Badge] = frozenset({"offline", "isolated"})
@@ -34,6 +35,9 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     if not devices:
         text = "Create a join file, copy it to a device’s SD card and switch the device on."
         return FleetHeadline(title="No devices yet.", text=text, tab="empty")
+    if snapshot.is_stale and not snapshot.lacks_broker:
+        text = "Device and replica states may be out of date."
+        return FleetHeadline(title="The state of the fleet is unknown.", text=text, tab="stale")
     if snapshot.lacks_broker:
         text = "Device and replica states are stale. Workloads do not need the broker to run."
         return FleetHeadline(title="The broker is unreachable.", text=text, tab="stale")
@@ -51,17 +55,47 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     if down > expected:
         left = down - expected
         total = pluralise(len(snapshot.replicas), "replica")
-        title = f"{left} of {total} {is_or_are(left)} down."
-        return FleetHeadline(title=title, text=text, tab=f"{left} down")
-    if unknown := _unreachable_headline(snapshot, devices):
-        return FleetHeadline(title=unknown, text=text, tab="unreachable")
-    is_all_known = not down and not badges.get("offline")
+        title = _outage_headline(snapshot) or f"{left} of {total} {is_or_are(left)} down."
+        tab = f"{left} down"
+    elif title := _unreachable_headline(snapshot, devices):
+        tab = "unreachable"
+    elif title := _sensor_headline(snapshot):
+        tab = "sensor alert"
+    else:
+        title, tab = _quiet_headline(snapshot, is_all_known=not down and not badges.get("offline"))
+    awaited = (*snapshot.pending_devices, *attention.awaited_approvals(snapshot.problems, snapshot))
+    if awaited:
+        title += f" {pluralise(len(awaited), 'device')} awaiting approval."
+    return FleetHeadline(title=title, text=text, tab=tab)
+
+
+def _quiet_headline(snapshot: DashboardSnapshot, *, is_all_known: bool) -> tuple[str, str]:
+    """Return the headline and the tab's title of a fleet without an outage."""
     title = "No replicas are down." if is_all_known else "No replicas are down outside maintenance."
-    sensors = _sensor_headline(snapshot)
-    title = sensors or title
-    if snapshot.pending_devices:
-        title += f" {pluralise(len(snapshot.pending_devices), 'device')} awaiting approval."
-    return FleetHeadline(title=title, text=text, tab="sensor alert" if sensors else "healthy")
+    if not verdict.needs_attention(snapshot):
+        return title, "healthy"
+    badges = {each.badge for each in attention.list_items(snapshot)}
+    if badges - {"new", "busy"}:
+        title = f"The fleet needs attention. {title}"
+    return title, verdict.ATTENTION_TAB if badges or not snapshot.maintenance else "maintenance"
+
+
+def _outage_headline(snapshot: DashboardSnapshot) -> str:
+    """Name the workloads of which no replica serves at a site; "" for none."""
+    workloads = set()
+    sites = set()
+    for problem in snapshot.problems:
+        replicas = (snapshot.replicas.get(row.slot) for row in problem.replicas)
+        is_down = any(each and each.badge == "down" for each in replicas)
+        affected = snapshot.problem_sites(problem) - snapshot.maintenance.keys()
+        if problem.kind.alert == "workload-down" and is_down and affected:
+            workloads.add(problem.replicas[0].full_workload_name)
+            sites |= affected - {""}
+    if not workloads:
+        return ""
+    subject = min(workloads) if len(workloads) == 1 else pluralise(len(workloads), "workload")
+    place = min(sites) if len(sites) == 1 else pluralise(len(sites), "site")
+    return f"{subject} {is_or_are(len(workloads))} down{f' at {place}' if sites else ''}."
 
 
 def _sensor_headline(snapshot: DashboardSnapshot) -> str:

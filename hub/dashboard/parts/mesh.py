@@ -7,7 +7,7 @@ from math import cos, hypot, pi, sin
 from msgspec import Struct
 
 from edge.model import Neighbour
-from edge.names import NodeName, replica_of
+from edge.names import NodeName, deployment_of
 from edge.util.text_utils import join_truncated, pluralise
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.failures import DeviceFailure
@@ -166,12 +166,15 @@ def _arrows(failure: DeviceFailure, dots: Mapping[str, DeviceDot]) -> Iterator[F
     """Yield an arrow from the failed device to each device that took over one of its replicas."""
     taken: dict[str, list[str]] = {}
     for move in failure.moves.values():
-        taken.setdefault(move.node, []).append(replica_of(move.slot))
+        taken.setdefault(move.node, []).append(move.slot)
     for node, replicas in sorted(taken.items()):
         if failure.peer in dots and node in dots:
-            label = join_truncated(replicas)
-            if len(label) > ARROW_LABEL_MAX:
-                label = pluralise(len(replicas), "replica")
+            labels = (
+                join_truncated(replicas),
+                join_truncated(dict.fromkeys(map(deployment_of, replicas))),
+            )
+            fitting = (each for each in labels if len(each) <= ARROW_LABEL_MAX)
+            label = next(fitting, pluralise(len(replicas), "replica"))
             yield _arrow(dots[failure.peer], dots[node], label)
 
 

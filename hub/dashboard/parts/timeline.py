@@ -9,7 +9,6 @@ from math import ceil
 
 from msgspec import Struct
 
-from edge.names import replica_of
 from edge.util.text_utils import join_truncated, pluralise
 from hub.dashboard.model.devices import strip_site_prefix
 from hub.dashboard.model.failures import DeviceFailure, ReplicaFailover
@@ -115,7 +114,7 @@ class _TimelineBuilder:
     def build(self) -> FailoverTimeline:
         """Return the timeline: first the failed device, then the devices that took its replicas."""
         failure_x = self._position(0.0)
-        lanes = [replica_of(each.slot) for each in self._moves]
+        lanes = [each.slot for each in self._moves]
         if self._bound:
             lanes.append(self._bound)
         failed_y: dict[str, int] = {}
@@ -128,7 +127,7 @@ class _TimelineBuilder:
             moves = [each for each in self._moves if each.node == node]
             for move in moves:
                 since = move.served_after or move.taken_after
-                text = replica_of(move.slot)
+                text = move.slot
                 kind = "movable" if move.served_after else "fixed"
                 moved_y[text] = self._bar(text, kind, 100.0, since)
             self._end_track(node, len(moves))
@@ -166,7 +165,7 @@ class _TimelineBuilder:
 
     def _gaps(self, failed_y: dict[str, int], moved_y: dict[str, int]) -> Iterator[DowntimeBar]:
         for move in self._moves:
-            text = replica_of(move.slot)
+            text = move.slot
             since = move.served_after
             ends = self._position(since) if since else 100.0
             has_room = ends - self._position(0.0) > LABEL_WIDTH
@@ -189,7 +188,7 @@ class _TimelineBuilder:
         reason = f"{failure.reason[:1].upper()}{failure.reason[1:]}." if failure.reason else ""
         yield self._step(failure.dead_after, f"{len(failure.reported_by)} {agree}.", reason)
         for move in self._moves:
-            text = replica_of(move.slot)
+            text = move.slot
             where = strip_site_prefix(move.node, failure.site)
             if move.served_after:
                 taken = format_seconds(move.taken_after)

@@ -114,12 +114,6 @@ def _later(count: int) -> str:
     return f"{'updates' if count == 1 else 'update'} when back online"
 
 
-def count_updated_replicas(row: RolloutRow) -> tuple[int, int]:
-    """Return how many replicas have the new revision, and how many do not."""
-    updated = sum(row.version in {each.version, each.wanted} for each in row.units)
-    return updated, len(row.units) - updated
-
-
 def progress_summary(row: RolloutRow) -> str:
     """Summarise a rollout's progress in one sentence."""
     proved = sum(each.proved for each in row.units)

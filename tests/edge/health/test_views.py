@@ -1,12 +1,13 @@
 """`status`, `doctor`, the alerts and the dashboard agree about each state of a fleet."""
 
+import re
 from typing import get_args
 
 import msgspec
 import pytest
 
 from edge import health
-from edge.api.alerts import AlertKind
+from edge.api.alerts import AlertKind, Alerts
 from edge.api.nodes import ReplicaRow
 from edge.documents import schemas
 from edge.documents.upgrades import UpgradeStatus
@@ -21,11 +22,12 @@ from edge.upgrades import releases
 from hub.alerts import lifecycle
 from hub.api import health_rows
 from hub.dashboard.model import snapshot
-from hub.dashboard.pages import router
+from hub.dashboard.pages import router, site_link
 from hub.dashboard.parts import attention, headline
+from hub.dashboard.parts.times import TimeFormatter
 from hub.placement.switch_gate import SiteWait
 from hub.placement.switches import Switches
-from tests.support import builders, rollout_hub
+from tests.support import builders, rollout_hub, troubled_fleets
 from tests.support.backup_hub import BackupHub, record
 from tests.support.builders import DAY, NOW, signed
 from tests.support.fleets import received_report
@@ -213,6 +215,11 @@ STATES = {
     "disk full": (lambda: disk(3), "error", "disk-filling"),
     "disk full, with its cause": (lambda: disk(3, FULL), "error", "disk-filling"),
     "rollout failed": (rolled_back, "warning", "rollout-failed rollout-stuck"),
+    "paused by a failure": (troubled_fleets.paused_by_failure, "warning", "rollout-stuck"),
+    "downloading": (troubled_fleets.downloading, "error", "replica-unhealthy"),
+    "revision fails": (troubled_fleets.failing, "error", "workload-down"),
+    "unapproved device": (troubled_fleets.unapproved, "error", "work-unplaced"),
+    "fork": (troubled_fleets.forked, "error", "data-left-behind"),
     "rollout paused": (paused, "warning", ""),
     "switch waits for a device": (lambda: switching("offline"), "warning", "rollout-stuck"),
     "switch waits for a busy replica": (lambda: switching("busy"), "notice", ""),
@@ -273,6 +280,55 @@ def test_all_views_agree(build, severity, kinds):
     assert sorted(each.kind for each in alerts) == kinds.split()
     assert doctor_findings(rows, *alerts) == findings
     assert bool(dashboard(state, alerts)) != overview.summarise(rows, alerts).ok
+
+
+WELL_TABS = ("healthy ·", "ready ·", "done ·", "stopped ·")
+WELL_HEADLINES = (" is up.", " is online.", " is deployed.")
+
+
+def says_all_is_well(html):
+    tab, h1 = (re.search(rf"<{e}[^>]*>(.*?)</{e}>", html)[1] for e in ("title", "h1"))
+    return tab.startswith(WELL_TABS) or h1.endswith(WELL_HEADLINES)
+
+
+@pytest.mark.parametrize("has_alerts", [False, True])
+@pytest.mark.parametrize("build", [each[0] for each in STATES.values()], ids=STATES)
+def test_all_pages_agree_with_status(build, has_alerts):
+    state = build()
+    rows = api_rows(state)
+    alerts = lasting_alerts(state) if has_alerts else ()
+    status = overview.summarise(rows, alerts)
+    taken = snapshot.take_snapshot(state, snapshot.DashboardExtras(alerts=alerts), NOW)
+
+    def render(path):
+        html = router.render_page(path, "", taken, NOW).page
+        assert not status.stale or 'class="band">' in html, path
+        return html
+
+    for path in ("/", "/wall"):
+        assert says_all_is_well(render(path)) == status.ok, path
+    for path in ("/series", "/charts", "/events", "/enrol"):
+        render(path)
+
+    problems = [each for each in health.find_problems(rows) if each.needs_attention]
+    troubled = {f"/nodes/{e.name}" for e in status.devices if not e.ok}
+    troubled |= {
+        f"/deployments/{e.name}" for e in (*status.deployments, *status.rollouts) if not e.ok
+    }
+    troubled |= {f"/sites/{site}" for each in problems for site in each.sites}
+    paths = [f"/nodes/{name}" for name in rows.devices]
+    paths += (f"/deployments/{name}" for name in rows.ledger.deployments)
+    paths += (f"/sites/{name}" for name in rows.devices_by_site)
+    for path in paths:
+        if status.stale or path in troubled:
+            assert not says_all_is_well(render(path)), path
+        elif status.ok and not (status.rollouts and path.startswith("/deployments")):
+            assert says_all_is_well(render(path)), path
+
+    clock = TimeFormatter(now=NOW)
+    for site in rows.devices_by_site:
+        shared = site_link.render_page(site_link.build_page(taken, site, Alerts(), clock), clock)
+        assert says_all_is_well(shared) == says_all_is_well(render(f"/sites/{site}"))
 
 
 def test_the_views_name_the_holder_of_a_floating_address():

@@ -137,7 +137,7 @@ async def test_revoked_link_denies_access(browser: Browser) -> None:
     await browser.writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: "[]")
     answer = await browser.get("/")
     assert (answer.status, answer.headers["content-type"]) == (401, "text/html; charset=utf-8")
-    assert b"edgectl dashboard --wall" in answer.body
+    assert b"edgectl" not in answer.body
 
 
 async def test_revoking_a_link_ends_its_live_stream(browser) -> None:

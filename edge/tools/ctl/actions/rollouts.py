@@ -113,6 +113,9 @@ def prepare_undo(
     number = old.version
     if any(row.version == number and row.is_rolled_back for row in rows):
         fleet.ui.print_message(f"warning: revision {number} of {name} was rolled back before")
+    elif to is None and (reverted := undo.find_reverted_change(newest, rows, load)):
+        problem = f"revision {newest.version} of {name} has already undone revision {reverted[1]}"
+        fleet.ui.print_message(f"warning: {problem}; this undo deploys that revision again")
     workloads = undo.workloads_to_restore(newest, old, keep_overrides=to is None)
     content = DeployRequest(
         name=name,

@@ -479,8 +479,9 @@ def _show(opts: GlobalOptions, fleet: LabFleet) -> None:
         click.echo(f"proxy      {fleet.proxy_url}  (the only way out of site {spec.proxied_site})")
     if link := lab_dashboard.current_login_link(spec):
         click.echo(f"dashboard  {link}  (one-time login; `lab status` shows a new link)")
-    # Only on a terminal, because the readers of a log must not be able to sign.
-    if sys.stdout.isatty() and (link := lab_dashboard.current_console_link(spec)):
+    if link := lab_dashboard.current_console_link(spec):
+        if not sys.stdout.isatty():  # the readers of a log must not be able to sign
+            link = "run `edgectl lab status` in a terminal for its link"
         click.echo(f"console    {link}  (the dashboard with logs and actions)")
     faults = fleet.active_faults()
     for machine_status in fleet.substrate.machine_statuses():

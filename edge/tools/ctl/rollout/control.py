@@ -14,6 +14,7 @@ from typing import Literal
 from edge.documents import Control, Deployment
 from edge.rollout import strategies
 from edge.status.rollout_status import (
+    count_updated,
     describe_delays,
     is_paused_by_operator,
     lacks_rule_reports,
@@ -273,5 +274,4 @@ def _next(rollout: RolloutView) -> str:
 
 def _format_updated(rollout: RolloutView) -> str:
     """Format how many replicas run the new revision or are about to, as "2 of 3 replicas"."""
-    count = sum(rollout.version in {unit.version, unit.wanted} for unit in rollout.units)
-    return f"{count} of {len(rollout.units)} replicas"
+    return f"{count_updated(rollout)} of {len(rollout.units)} replicas"

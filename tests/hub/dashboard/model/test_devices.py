@@ -18,7 +18,7 @@ def test_dead_device_is_down_only_if_a_replica_runs_nowhere(summaries) -> None:
     till, spare = summaries["store-7-till-2"], summaries["depot-spare-1"]
     assert (till.badge, till.state, spare.badge, spare.state) == ("down", "dead", "warning", "dead")
     assert till.why == "tills/till is down until it is back; 2 replicas moved"
-    assert spare.why == "prices.9 moved to depot-spare-2"
+    assert spare.why == "prices/prices.9 moved to depot-spare-2"
 
 
 def test_device_with_a_failing_replica_is_down(summaries) -> None:

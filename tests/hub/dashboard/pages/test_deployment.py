@@ -5,11 +5,13 @@ from msgspec.structs import replace
 
 from edge.model import Hours
 from edge.rollout.shapes import Window
+from edge.tools.ctl.rollout import control
+from hub.api import rollout_rows
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import deployment, router
 from hub.dashboard.parts.times import TimeFormatter
-from tests.support import builders, corner_shops, rollout_hub
+from tests.support import builders, corner_shops, rollout_hub, troubled_fleets
 from tests.support.rollout_hub import N1, Hub, page
 
 
@@ -29,7 +31,7 @@ def paused() -> Hub:
         (rollout_hub.past_canary(), "Revision 2 of web is in wave 2 of 2.", "pause abort"),
         (
             paused(),
-            "Revision 2 of web is paused. 3 replicas updated, 0 still on revision 1.",
+            "Revision 2 of web is paused. 1 replica updated, 2 not yet.",
             "resume abort",
         ),
         (rollout_hub.failed(), "Revision 2 of web failed. Rolling back to revision 1.", ""),
@@ -80,7 +82,7 @@ def test_title_names_the_devices_that_have_not_rolled_back() -> None:
 
 
 def test_lists_revisions_newest_first() -> None:
-    labels = [(row.version, state) for row, _, state in page(rollout_hub.rolling()).revisions]
+    labels = [(e.revision.version, e.label) for e in page(rollout_hub.rolling()).revisions]
     assert labels == [(2, "rolling out"), (1, "rollback target")]
 
 
@@ -136,3 +138,11 @@ def test_a_window_on_another_day_is_given_with_its_time() -> None:
     hub.take(rollout_hub.version(2, fallback=1, workloads=rollout_hub.CHANGED, rollout=rollout))
     hub.decide()
     assert "17:45" in page(hub).title
+
+
+def test_the_preview_of_an_abort_does_not_count_a_replica_that_went_back() -> None:
+    taken = snapshot.take_snapshot(
+        troubled_fleets.paused_by_failure(), DashboardExtras(), builders.NOW
+    )
+    row = rollout_rows.build_rollout_status(taken.rollouts, "web")
+    assert "0 of 3 replicas" in control.describe_planned_action(row, "abort")

@@ -33,6 +33,7 @@ from hub.dashboard.parts.times import TimeFormatter
 FOLDER = Path(router.__file__).with_name("templates")
 PAGE_TYPES = {
     "deployment": deployment.DeploymentPage,
+    "deployments": None,
     "enrol": enrol.EnrolPage,
     "events": events.EventsPage,
     "fleet": fleet.FleetPage,
@@ -57,6 +58,7 @@ SHARED_TYPES = {
     "kinds": Mapping[str, str],
     "menu": Sequence[router.MenuEntry],
     "notices": Sequence[WarningBanner],
+    "rows": Sequence[fleet.DeploymentRow],
 }
 
 

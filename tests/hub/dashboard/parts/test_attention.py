@@ -30,10 +30,10 @@ def test_lists_problems_worst_first_with_their_cause() -> None:
     dead, failing, covered, offline, isolated, new = (text for _, _, text in items)
     assert dead.startswith("tills/till is down until it is back, 2 replicas moved to ")
     assert failing == "On display-1 it failed 9 times: cannot open /dev/dri/card0."
-    assert covered == "No service is down: a neighbour took over."
+    assert covered.startswith("No service is down: prices/prices.9 moved to depot-spare-2. Check")
     assert offline.startswith("All 7 devices went offline at once: the site has lost power")
     assert isolated.endswith(" and 3 more forwarded its heartbeat. Check its uplink.")
-    assert new == "At store-45. Compare their fingerprints."
+    assert new == "At store-45. Compare their fingerprints, and approve."
 
 
 def test_healthy_fleet_has_no_problems() -> None:
@@ -161,7 +161,7 @@ def test_site_under_maintenance_is_left_out() -> None:
     assert not any("store-7" in each for each in titles)
     assert any(HEALTHY in each for each in titles)
     result = headline.fleet_headline(taken)
-    assert result.title == "1 of 66 replicas is down."
+    assert result.tab == "1 down"
     assert "2 are down, 1 of them under maintenance" in result.text
 
 
@@ -193,3 +193,12 @@ def test_outage_alert_keeps_the_name_and_is_red_until_it_resolves(suffix: str, b
     (item,) = attention.list_items(taken)
     assert item.badge == badge
     assert "cold/mqtt" in item.title
+
+
+def test_the_alert_of_a_deleted_deployment_is_not_called_recovered() -> None:
+    subjects = ("flood/crash",)
+    alert = AlertRow(
+        id="a", kind="workload-down", text="", began_at=1, subjects=subjects, is_resolving=True
+    )
+    (item,) = attention.list_items(with_alerts(alert, shops=corner_shops.healthy_fleet()))
+    assert item.title.startswith("Deleted")

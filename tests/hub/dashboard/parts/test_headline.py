@@ -21,7 +21,10 @@ def title(shops: Shops) -> str:
 
 
 def test_title_summarises_the_fleet() -> None:
-    assert title(corner_shops.faulty_fleet()) == "2 of 66 replicas are down."
+    assert title(corner_shops.faulty_fleet()).startswith("signs/player is down at store-3.")
+    degraded = corner_shops.healthy_fleet()
+    degraded.silence("store-7-till-1", degraded.now, "dead")
+    assert title(degraded) == "1 of 66 replicas is down."
     assert title(corner_shops.healthy_fleet()) == "No replicas are down."
     assert title(Shops()) == "No devices yet."
     waiting = corner_shops.healthy_fleet()
@@ -29,13 +32,15 @@ def test_title_summarises_the_fleet() -> None:
     assert title(waiting) == "No replicas are down. 1 device awaiting approval."
 
 
-def test_fleet_with_a_sensor_alert_is_healthy_only_during_maintenance() -> None:
+def test_fleet_with_a_sensor_alert_has_a_quiet_headline_only_during_maintenance() -> None:
     alert = AlertRow(id="a", kind="metric-limit", text="", began_at=1, sites=("store-1",))
     healthy = snapshot_of(corner_shops.healthy_fleet(1))
     alerting = replace(healthy, extras=DashboardExtras(alerts=(alert,)))
     silenced = replace(alerting, maintenance={"store-1": inf})
     assert headline.fleet_headline(alerting).title != headline.fleet_headline(healthy).title
-    assert headline.fleet_headline(silenced) == headline.fleet_headline(healthy)
+    assert headline.fleet_headline(silenced) == replace(
+        headline.fleet_headline(healthy), tab="maintenance"
+    )
 
 
 def test_hub_without_a_broker_connection_shows_all_offline() -> None:

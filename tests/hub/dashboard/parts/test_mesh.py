@@ -34,7 +34,7 @@ def test_arrows_point_to_the_devices_that_took_over() -> None:
     devices = [each for each in taken.devices.values() if each.site == "store-7"]
     (failure,) = taken.failures
     result = mesh.build_mesh_diagram(devices, taken.rollouts.fleet.statuses, failure)
-    assert [each.text for each in result.arrows] == ["queue.7", "prices.7"]
+    assert [each.text for each in result.arrows] == ["payments", "prices"]
     assert all(each.line.startswith("M") for each in result.arrows)
 
 

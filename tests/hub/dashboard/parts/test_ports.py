@@ -16,6 +16,8 @@ WEB = Port(host=8080, container=80)
         (Port(host=80, container=80, address="127.0.0.1"), "192.0.2.1", ""),
         (Port(host=80, container=80, protocol="udp"), "192.0.2.1", ""),
         (Port(host=15432, container=5432), "192.0.2.1", ""),
+        (Port(host=104, container=104), "192.0.2.1", ""),
+        (Port(host=11112, container=11112), "192.0.2.1", ""),
         (WEB, "", ""),
         (WEB, "example.org/#", ""),
         (WEB, "fe80::1%]@example.org#", ""),
@@ -25,3 +27,9 @@ def test_only_ports_that_a_browser_can_open_are_links(port, address, url):
     link = link_port(port, address)
     assert link.url == url
     assert str(port.host) in link.label
+
+
+def test_a_port_with_an_http_health_check_is_a_link():
+    port = Port(host=4000, container=7777)
+    assert link_port(port, "192.0.2.1", "http://:7777/healthz").url == "http://192.0.2.1:4000/"
+    assert not link_port(port, "192.0.2.1", "http://:77/healthz").url

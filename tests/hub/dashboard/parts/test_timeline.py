@@ -18,8 +18,8 @@ def test_steps_have_their_time_and_position() -> None:
     assert [(each.second, each.title) for each in result.steps] == [
         (0.0, "till-2 is last seen."),
         (0.9, "6 neighbours agree: it is dead."),
-        (1.6, "prices.7 answers on till-3."),
-        (8.1, "queue.7 answers on till-1."),
+        (1.6, "prices/prices.7 answers on till-3."),
+        (8.1, "payments/queue.7 answers on till-1."),
     ]
     assert [each.place for each in result.steps] == [16.67, 24.17, 30.0, 84.17]
 

@@ -7,7 +7,8 @@ const FOCUS_DELAY = 1000; // milliseconds
 const OUTPUT_MAX = 2_000_000; // characters; older output is dropped
 const IS_PROXIED = location.protocol === "https:"; // behind a login proxy
 const NOT_LOGGED_IN = IS_PROXIED ? "You are no longer logged in. Reload this page."
-  : "You are not logged in, and a login link works once. Run edgectl dashboard for another.";
+  : "This browser is not logged in to the console. Open the link that edgectl dashboard prints "
+    + "after “with the console”, or the console link of edgectl lab status. Each link works once.";
 const CONNECTION_LOST = "Lost the connection to edgectl. A submitted action may still be running; see the dashboard.";
 const REASONS = {
   changed: "Nothing was signed, because the fleet has changed. Check this new preview.",

@@ -36,6 +36,7 @@ class Client:
             connection.request("POST", f"{path}?{urlencode(query)}", headers=sent)
             with connection.getresponse() as reply:
                 lines = reply.read().splitlines()
+        self.last_reply = b"".join(lines).decode()
         return json.loads(lines[-1]) if reply.status == 200 else reply.status
 
     def ticket(self, action, target):
@@ -94,6 +95,14 @@ def test_undo_previews_only_what_changes(site, client):
     lines = client.post("/preview", action="undo", target="shop")["preview"]["lines"]
     assert any("ROUND" in line for line in lines)
     assert not any("idle" in line for line in lines), lines
+
+
+def test_a_second_undo_warns_that_it_brings_the_undone_revision_back(site, client):
+    for version, release in ((2, "good"), (3, "bad"), (4, "good")):
+        workloads = (db(env={"RELEASE": release}),)
+        assert not site.hub.submit(builders.deployment("shop", version, workloads=workloads))
+        client.ticket("undo", "shop")
+        assert ("already undone revision 3" in client.last_reply) == (version == 4)
 
 
 def test_approval_needs_the_devices_id(site, client):
