@@ -4,8 +4,9 @@ Each device waits a delay within ``spread`` that is derived from its name. It ma
 start until the window has been open for ``lasts`` seconds.
 
 Daylight saving time: a skipped time is shifted (02:30 becomes 03:30), so a daily window
-opens every day. A repeated time opens the window only the first time. ``lasts`` and
-``spread`` are elapsed seconds.
+opens every day. A repeated time opens the window only the first time. ``lasts`` counts
+local time, and the same rules apply to the closing time. But a window of up to an hour
+that opens at a skipped or repeated time keeps its length. ``spread`` is elapsed seconds.
 
 Zone names are looked up in the local time zone database. If the zone is unknown there,
 the window stays closed. ``UTC`` is always known.
@@ -15,6 +16,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import lru_cache
+from typing import NamedTuple
 lazy import zoneinfo
 
 from msgspec.structs import replace
@@ -32,6 +34,13 @@ YEARS_MAX = 41
 
 The rarest date, 29 February on a given weekday, recurs within 40 years.
 """
+
+
+class Period(NamedTuple):
+    """One opening of a window, in Unix time."""
+
+    opens_at: float
+    closes_at: float
 
 
 def at_site(window: Window, site: str) -> Window:
@@ -56,23 +65,44 @@ def own_delay(window: Window, node: str) -> float:
 
 def began_at(window: Window, at: float) -> float | None:
     """Return the start time of the update window that is open at ``at``, None if closed."""
+    period = current_period(window, at)
+    return period.opens_at if period else None
+
+
+def current_period(window: Window, at: float) -> Period | None:
+    """Return the period of the window that includes ``at``, None if the window is closed."""
     zone = load_zone(window.zone)
     if zone is None:
         return None
     last = _date(at, zone)
     first = _date(max(0.0, at - window.lasts), zone) - timedelta(days=1)
     for back in range((last - first).days + 1):
-        openings = _openings(window.opens, window.zone, last - timedelta(days=back))
-        for opened in reversed(openings):
-            if opened <= at < opened + window.lasts:
-                return opened
+        day = last - timedelta(days=back)
+        midnight = datetime(day.year, day.month, day.day, tzinfo=zone)
+        for opened, minutes in reversed(_openings(window.opens, window.zone, day)):
+            if opened > at:
+                continue
+            closed = _closing_time(midnight + timedelta(minutes=minutes), window.lasts)
+            if at < closed:
+                return Period(opened, closed)
     return None
+
+
+def _closing_time(opening: datetime, lasts: float) -> float:
+    """Return the Unix time that is ``lasts`` seconds of local time after an opening."""
+    clock_change = abs(opening.replace(fold=1).timestamp() - opening.timestamp())
+    if lasts <= clock_change:  # it would otherwise vanish, or span a time before its opening
+        return opening.timestamp() + lasts
+    return (opening + timedelta(seconds=lasts)).timestamp()
 
 
 def opens_next(window: Window, after: float) -> float | None:
     """Return when the update window next opens after ``after``, None for never."""
-    zone = window.zone
-    return next_occurrence(after, zone, lambda day: _openings(window.opens, zone, day))
+
+    def times_on(day: date) -> Iterable[float]:
+        return (opened for opened, _ in _openings(window.opens, window.zone, day))
+
+    return next_occurrence(after, window.zone, times_on)
 
 
 def next_occurrence(
@@ -126,15 +156,15 @@ def malformed(window: Window) -> str:
 
 
 @lru_cache(maxsize=256)
-def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
-    """Return the times at which an update window opens on one day, ascending."""
+def _openings(opens: str, zone: str, day: date) -> tuple[tuple[float, int], ...]:
+    """Return a window's openings on one day, ascending: Unix time, and minute of the local day."""
     schedule = crontab.read(opens)
     known = load_zone(zone)
     if known is None or not schedule.holds(day):
         return ()
-    times = (divmod(minutes, 60) for minutes in schedule.times)
-    openings = (datetime(day.year, day.month, day.day, *time, tzinfo=known) for time in times)
-    return tuple(sorted(opening.timestamp() for opening in openings))
+    midnight = datetime(day.year, day.month, day.day, tzinfo=known)
+    openings = (((midnight + timedelta(minutes=e)).timestamp(), e) for e in schedule.times)
+    return tuple(sorted(openings))
 
 
 def is_machine_local_zone(name: str) -> bool:

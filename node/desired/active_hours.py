@@ -50,8 +50,8 @@ def next_start_or_stop_time(replicas: Iterable[Replica], wall: float) -> float |
 
 
 def _edges(window: Window, wall: float) -> tuple[float | None, float | None]:
-    began = windows.began_at(window, wall)
-    return windows.opens_next(window, wall), began and began + window.lasts
+    period = windows.current_period(window, wall)
+    return windows.opens_next(window, wall), period.closes_at if period else None
 
 
 def _window(hours: Hours) -> Window:

@@ -73,6 +73,31 @@ def test_time_repeated_by_dst_opens_once() -> None:
     assert not is_open(night, at("2027-10-31 01:35"), "n1")
 
 
+@pytest.mark.parametrize(
+    ("opens", "hours", "closes"),
+    [
+        ("0 22 * * 6", 8, "2027-03-28 04:00"),  # 06:00 in summer time
+        ("0 22 * * 6", 8, "2027-10-31 05:00"),  # 06:00 in winter time
+        ("0 2 * * 0", 2, "2027-03-28 02:00"),  # it opens late, but still closes at 04:00
+        ("0 2 * * 0", 1, "2027-03-28 02:00"),  # the whole window is shifted
+        ("30 1 * * 0", 1, "2027-10-31 00:30"),  # the first 02:30
+    ],
+)
+def test_window_closes_by_local_time(opens: str, hours: int, closes: str) -> None:
+    night = window(opens, lasts=hours * HOUR, zone="Europe/Berlin")
+    assert is_open(night, at(closes) - 1, "n1")
+    assert not is_open(night, at(closes), "n1")
+
+
+@pytest.mark.parametrize("day", ["2027-03-27", "2027-10-30"])
+@pytest.mark.parametrize(
+    ("opens", "lasts"), [("0 0 * * *", DAY), ("30 2 * * *", DAY), ("0 3 * * *", DAY)]
+)
+def test_adjoining_windows_have_no_gap_when_the_clocks_change(day, opens, lasts) -> None:
+    always = window(opens, lasts=lasts, zone="Europe/Berlin")
+    assert all(is_open(always, at(day) + step * 900, "n1") for step in range(3 * 96))
+
+
 def test_spread_staggers_the_devices() -> None:
     night = window(spread=HOUR)
     delays = sorted(own_delay(night, node) for node in NODES)

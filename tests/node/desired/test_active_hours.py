@@ -56,3 +56,12 @@ def test_next_change_is_the_start_or_end_of_the_hours():
     assert active_hours.next_start_or_stop_time([OPEN], at("2026-12-18T09:00")) == at(
         "2026-12-18T19:00"
     )
+
+
+def test_hours_end_by_local_time_when_the_clocks_change():
+    """On 31 October 2027, Berlin's clocks go back from 03:00 to 02:00."""
+    sunday = Hours(opens="0 0 * * 0", lasts=24 * 3600.0, zone="Europe/Berlin")
+    replica = a_replica(workload=a_workload(hours=sunday))
+    assert not active_hours.pause_reason(replica, at("2027-10-31T22:30"), [])
+    stops_at = active_hours.next_start_or_stop_time([replica], at("2027-10-31T12:00"))
+    assert stops_at == at("2027-10-31T23:00")
