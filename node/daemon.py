@@ -43,6 +43,8 @@ from node.network.overlay import OverlayNetwork
 from node.reconcile import assembly
 from node.reconcile.loop import Reconciler
 from node.reporter import StatusReporter
+from node.rollout.update_clock import HubTime, UpdateClock
+from node.runs.clock import has_ntp_time
 from node.services import ServiceRegistry
 from node.settings import Settings
 from node.telemetry import endpoint
@@ -92,6 +94,7 @@ class _Daemon:
         clock = ClockJumpDetector(device.clock() - seconds_since_boot())
         self.disks = DiskMonitor(settings)
         self.system_journal = JournalMapping()
+        self.hub_time = HubTime(seconds_since_boot)
         self.agent = Agent(
             device=device,
             evicted=self.disks.evicted,
@@ -99,6 +102,7 @@ class _Daemon:
             journal=journal.load(settings.state / status.EVENTS_FILE),
             facts=facts.collect_facts(settings.state),
             detect_clock_jump=lambda: clock.detect_jump(device.clock(), seconds_since_boot()),
+            update_clock=UpdateClock(has_ntp_time=has_ntp_time, hub_time=self.hub_time.read),
         )
         self.agent.problems.on_change = self.report_due.set
         hotplug = devfs.HotplugWatcher(devfs.host_dev_folder())

@@ -24,12 +24,14 @@ from node.disk.journal_mapping import JournalMapping
 from node.failover.service import FailoverService
 from node.functions.subscriptions import SubscriptionFactory
 from node.host_checks import HostChecks
+from node.images.hub_source import hub_sources
 from node.images.source_config import SHARING_PREFIX, Claim, SourceConfig
 from node.lazy_service import LazyService, OptionalService, WakeReason
 from node.network import link_checks, peers
 from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.replication import triggers as replication_triggers
+from node.rollout.update_clock import HubTime
 from node.settings import NETWORK_TRIAL_FILE, PODMAN_ENVIRONMENT_FILE, Settings
 from node.telemetry.loop import MetricsReporter
 from node.upgrade import triggers as upgrade_triggers
@@ -60,6 +62,7 @@ lazy from node.upgrade import local_blobs, reboot_call, system_tests
 lazy from node.upgrade.context import UpgradeContext
 lazy from node.upgrade.download import ReleaseDownloader
 lazy from node.upgrade.service import UpgradeService
+lazy from node.uplink.hub_time import HubTimeService
 lazy from node.uplink.proxy_limits import ProxyLimitsService
 
 
@@ -89,6 +92,7 @@ class DaemonParts(Protocol):
     failover: FailoverService
     hub: HubConnection
     hub_proxy: HubProxy
+    hub_time: HubTime
     reconciler: Reconciler
     telemetry: MetricsReporter
 
@@ -156,7 +160,7 @@ class ServiceRegistry:
             is_needed=self._needs_lan_diagnosis,
             wakes_on=("status", "timer"),
         )
-        self._declare_proxy_services(daemon)
+        self._declare_uplink_services(daemon)
         self.busy = self._declare_busy()
         self.leader_sockets = self._declare_leader_sockets()
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
@@ -166,7 +170,12 @@ class ServiceRegistry:
             each for each in vars(self).values() if isinstance(each, LazyService)
         ]
 
-    def _declare_proxy_services(self, daemon: DaemonParts) -> None:
+    def _declare_uplink_services(self, daemon: DaemonParts) -> None:
+        self.hub_time = LazyService(
+            self._create_hub_time,
+            is_needed=lambda: daemon.hub_time.is_wanted,
+            wakes_on=("status", "timer"),
+        )
         self.podman_proxy = LazyService(
             self._create_podman_proxy,
             is_needed=lambda: daemon.agent.device.proxy is not None,
@@ -289,6 +298,16 @@ class ServiceRegistry:
 
     def _create_proxy_limits(self) -> OptionalService:
         return ProxyLimitsService(self._daemon.agent, self._daemon.clock, has_ntp_time)
+
+    def _create_hub_time(self) -> OptionalService:
+        daemon = self._daemon
+        link = daemon.hub
+        return HubTimeService(
+            hub_time=daemon.hub_time,
+            link=link,
+            hubs=lambda: hub_sources(daemon.agent.device, link.proxy_url or daemon.settings.hub),
+            on_change=daemon.handle_desired_change,
+        )
 
     def _create_bundles(self) -> BundleService:
         daemon = self._daemon

@@ -9,9 +9,8 @@ from edge.runs import dependencies
 from node.containers.replica import Blocker, Replica
 from node.desired.agent import Agent
 from node.desired.restart_requests import PROBE_HOLD
-from node.desired.stages.update_holds import WINDOW_HOLD
+from node.desired.stages.update_holds import window_hold
 from node.desired.switch_preparation import Preparation
-from node.rollout import revision_rules
 
 
 def find_hold(agent: Agent, preparation: Preparation) -> Blocker | None:
@@ -25,7 +24,7 @@ def _holds(agent: Agent, preparation: Preparation) -> Iterator[Blocker]:
     for replica in preparation.replicas:
         yield from _start_holds(agent, replica)
     if not _is_window_open(agent, preparation.target):
-        yield WINDOW_HOLD
+        yield window_hold(agent.rollouts.verified_time())
     for place in preparation.stopping:
         if _is_running_once(agent, place):
             yield Blocker(conditions.BUSY_HOLD, "blocks update", f"the job {place.slot} is running")
@@ -49,10 +48,8 @@ def _is_window_open(agent: Agent, target: Deployment) -> bool:
         return True  # the operator has chosen the moment
     if not target.fallback or own is None or layouts.spans_sites(own, target):
         return True  # the hub opens a joint switch in the window of any of its sites
-    return any(
-        revision_rules.is_site_window_open(target.rollout, gates.at, member.name, gates.site)
-        for member in agent.ledger.plan_members
-    )
+    members = agent.ledger.plan_members
+    return any(agent.rollouts.is_window_open(target.rollout, each.name) for each in members)
 
 
 def _is_running_once(agent: Agent, place: ReplicaPlace) -> bool:

@@ -16,7 +16,7 @@ from edge.documents import Assignment, Deployment
 from edge.errors import EdgeError, StoreError
 from edge.model import Failure, ReplicaPlace, SealedText
 from edge.names import deployment_of, workload_of
-from edge.rollout.shapes import Window
+from edge.rollout.shapes import Rollout
 from edge.secrets import sealed_text
 from edge.trust import Ledger
 from node.device.device import Device
@@ -38,6 +38,7 @@ from node.rollout.migrations import Migration
 from node.rollout.revision_rules import DeploymentsByRevision, RolloutGates
 from node.rollout.rollback import RollbackPolicy
 from node.rollout.unchanged import NO_REPLICAS, UnchangedReplicas, is_under_test
+from node.rollout.update_clock import UpdateClock
 lazy from edge.telemetry.series import SeriesKey
 lazy from node.rollout import offline
 
@@ -91,6 +92,7 @@ class RolloutManager(Struct, kw_only=True):
 
     device: Device
     emit_event: EmitEvent
+    clock: UpdateClock = field(default_factory=UpdateClock)
     bake: BakeTracker = field(default_factory=BakeTracker)
     proofs: PeerHealthReports = field(default_factory=PeerHealthReports)
     crash_loops: CrashLoopTracker = field(default_factory=CrashLoopTracker)
@@ -189,7 +191,7 @@ class RolloutManager(Struct, kw_only=True):
             held=self._ledger.local_holds,
             is_ahead=self.is_ahead,
             is_catching_up=self.is_catching_up,
-            at=self._time(),
+            at=self.verified_time() if self._has_update_window() else None,
         )
 
     def start_bake_time(
@@ -331,14 +333,20 @@ class RolloutManager(Struct, kw_only=True):
             self._ledger.site_revisions.get(each.deployment) for each in deferred.values()
         )
         rollouts = (each.rollout for each in deployments if each)
-        return any(
-            revision_rules.is_site_window_open(each, self._time(), self.device.name, self._site)
-            for each in rollouts
-        )
+        return any(self.is_window_open(each, self.device.name) for each in rollouts)
 
-    def is_window_open(self, window: Window | None) -> bool:
-        """Return whether there is no update window, or it is open by a clock that is set."""
-        return revision_rules.is_maintenance_window_open(window, self._time(), self.device.name)
+    def is_window_open(self, rollout: Rollout | None, node: str) -> bool:
+        """Return whether a device of this site has no update window, or an open one."""
+        if rollout is None or rollout.window is None:
+            return True
+        return revision_rules.is_site_window_open(rollout, self.verified_time(), node, self._site)
+
+    def verified_time(self) -> float | None:
+        """Return the time for an update window, or None if the clock is not set.
+
+        Call this only if there is a window, because it may cause a request to the hub.
+        """
+        return self.clock.verified_time(self.device.clock(), self._ledger.floor)
 
     def encrypt_log_for_operators(self, slot: str, log: str) -> SealedText | None:
         """Encrypt a log for the operators who may read the deployment's secrets."""
@@ -359,10 +367,9 @@ class RolloutManager(Struct, kw_only=True):
     def _site(self) -> str:
         return self._ledger.site_of(self._ledger.me)
 
-    def _time(self) -> float | None:
-        """Return the wall clock time, or None if it predates a signed document and so is wrong."""
-        at = self.device.clock()
-        return at if at >= self._ledger.floor else None
+    def _has_update_window(self) -> bool:
+        signed = (*self._ledger.deployments.values(), *self._ledger.site_revisions.values())
+        return any(each.rollout and each.rollout.window for each in signed)
 
     def _is_promoted(self, slot: str, blue: BlueReplica) -> bool:
         """Return whether the new side of a blue-green rollout is promoted and proved healthy."""

@@ -88,7 +88,7 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     is_catching_up: bool = False
     """Whether the neighbours' reports must still be fetched before an offline update begins."""
     at: float | None = None
-    """The current time in seconds since the epoch; None if the device's clock is not set."""
+    """The current Unix time; None if the clock is not set, or no deployment has a window."""
 
     def is_aborted(self, newest: Deployment) -> bool:
         """Return whether the operator's latest signed rollout command aborts this revision."""

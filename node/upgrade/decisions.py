@@ -11,6 +11,8 @@ from edge.upgrades import debian_releases, releases, waves
 from edge.upgrades.states import UpgradeState
 from edge.util.text_utils import join_truncated
 from edge.util.units import MIB
+from node.rollout.revision_rules import is_maintenance_window_open
+from node.rollout.update_clock import UNSET_CLOCK
 from node.upgrade.messages import Record
 
 NEWER_UPGRADE = (
@@ -33,8 +35,8 @@ class UpgradeInput(Struct, frozen=True, kw_only=True):
     is_authorised: bool = True
     """False if the operator who signed the upgrade has since been removed or restricted."""
     is_connected: bool = True
-    is_window_open: bool = True
-    """False also if there is a window and the clock is not set."""
+    at: float | None = None
+    """The current Unix time; None if the clock is not set, or the upgrade has no window."""
     blocker: str = ""
     """Why the device cannot switch now: a job, a busy workload, a neighbour's reboot."""
     schemas: Mapping[str, int] = {}
@@ -194,8 +196,9 @@ def _switch_step(inputs: UpgradeInput, upgrade: Upgrade, *, is_revert: bool) -> 
     if not record.is_for(upgrade.target, is_revert=is_revert) or record.phase != "staged":
         return Step(UpgradeState.DOWNLOADING, action="stage", is_revert=is_revert)
     reason = inputs.blocker
-    if not (inputs.is_window_open or is_revert):
-        reason = "waiting for its update window"
+    is_open = is_maintenance_window_open(upgrade.rollout.window, inputs.at, inputs.node)
+    if not (is_open or is_revert):
+        reason = UNSET_CLOCK if inputs.at is None else "waiting for its update window"
     if not inputs.is_connected:
         reason = "waiting for the hub"
     if reason:

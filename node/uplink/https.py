@@ -1,14 +1,15 @@
 """A device's HTTPS client for the hub: fetches the fleet's key list and submits documents.
 
-It is used for enrolment and certificate renewal, in a separate process, so the daemon
-does not keep `http.client` in memory. Responses are limited in size. Their content is
-trusted only if it is signed, or is a certificate that no one else could use.
+Enrolment and certificate renewal use it in a separate process, so the daemon does not keep
+`http.client` in memory unless it needs the hub's time. Responses are limited in size. Their content
+is trusted only if it is signed, or is a certificate that no one else could use.
 """
 
 import socket
 import ssl
 from collections.abc import Mapping
 from contextlib import closing
+from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlsplit
@@ -16,7 +17,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from edge import envelope
-from edge.errors import RequestError, Unreachable
+from edge.errors import RequestError, Unreachable, WireError
 from edge.util import decoding
 from edge.util.debug_log import debug
 from edge.web import addresses, client
@@ -48,6 +49,12 @@ class _Response(msgspec.Struct, frozen=True, kw_only=True):
     error: dict[str, Any] = {}
 
 
+class _Reply(msgspec.Struct, frozen=True):
+    status: int
+    body: bytes
+    date: str
+
+
 class HubApi:
     """The API of the hub at one address; every request opens a new connection."""
 
@@ -77,23 +84,30 @@ class HubApi:
 
     def fetch_trusted_key_lists(self, since: int) -> tuple[bytes, ...]:
         """Return the versions of the fleet's signed key list after ``since``, oldest first."""
-        status, body = self._request("GET", f"/v1/trust?since={since}", None)
-        if status != HTTPStatus.OK:
-            raise _request_error(status, body, f"cannot fetch the fleet's keys from {self.url}")
-        return envelope.unbundle(body)
+        reply = self._request("GET", f"/v1/trust?since={since}", None)
+        if reply.status != HTTPStatus.OK:
+            raise _request_error(reply, f"cannot fetch the fleet's keys from {self.url}")
+        return envelope.unbundle(reply.body)
+
+    def fetch_time(self) -> float:
+        """Return the hub's Unix time, from the ``Date`` header of a response."""
+        try:
+            return parsedate_to_datetime(self._request("GET", "/v1/hub", None).date).timestamp()
+        except (ValueError, OverflowError) as error:
+            raise WireError(f"cannot read the time of the hub at {self.url}") from error
 
     def fetch_revocation_list(self) -> tuple[bytes, ...]:
         """Return the fleet's newest signed revocation list, if there is one."""
-        status, body = self._request("GET", "/v1/revocation", None)
-        return envelope.unbundle(body) if status == HTTPStatus.OK else ()
+        reply = self._request("GET", "/v1/revocation", None)
+        return envelope.unbundle(reply.body) if reply.status == HTTPStatus.OK else ()
 
     def fetch_token_copy(self, token: bytes) -> bytes:
         """Submit a signed join token; return the hub's copy of it, or b"" if it had none.
 
         The hub's copy may have a countersignature that the device's lacks.
         """
-        _, response = self._request("POST", "/v1/documents", envelope.bundle([token]))
-        return next((each.envelope.encode() for each in _decode(response).results), b"")
+        reply = self._request("POST", "/v1/documents", envelope.bundle([token]))
+        return next((each.envelope.encode() for each in _decode(reply.body).results), b"")
 
     def submit(self, *documents: bytes, certificate: str = "") -> str:
         """Submit signed documents to the hub; return the TLS certificate issued for the last.
@@ -103,16 +117,16 @@ class HubApi:
         """
         headers = {"Tutti-Certificate": certificate} if certificate else {}
         body = envelope.bundle(documents)
-        status, response = self._request("POST", "/v1/documents", body, headers)
-        results = _decode(response).results
+        reply = self._request("POST", "/v1/documents", body, headers)
+        results = _decode(reply.body).results
         if not results or results[-1].result not in {"accepted", "known"}:
-            raise _request_error(status, response, f"cannot submit a document to {self.url}")
+            raise _request_error(reply, f"cannot submit a document to {self.url}")
         return results[-1].certificate
 
     def _request(
         self, method: str, path: str, body: bytes | None, headers: Mapping[str, str] | None = None
-    ) -> tuple[int, bytes]:
-        def attempt(address: str) -> tuple[int, bytes]:
+    ) -> _Reply:
+        def attempt(address: str) -> _Reply:
             debug("http", "connecting to %s:%s", address, self._port)
             raw = socket.create_connection((address, self._port), IDLE_TIMEOUT)
             with raw, client.connection_deadline(raw, REQUEST_TIMEOUT):
@@ -139,17 +153,17 @@ class HubApi:
         path: str,
         body: bytes | None,
         headers: Mapping[str, str],
-    ) -> tuple[int, bytes]:
+    ) -> _Reply:
         with (
             tunnel.connect(proxy, self._host, self._port, IDLE_TIMEOUT) as raw,
             client.connection_deadline(raw, REQUEST_TIMEOUT),
             tunnel.detect_inspection(proxy, self._host),
         ):
-            status, response = self._exchange(raw, method, path, body, headers)
+            reply = self._exchange(raw, method, path, body, headers)
         # The first request of an enrolment verifies no certificate, so it may get an error page.
-        if response.lstrip().startswith(b"<"):
+        if reply.body.lstrip().startswith(b"<"):
             raise tunnel.inspection_error(proxy, self._host)
-        return status, response
+        return reply
 
     def _exchange(
         self,
@@ -158,27 +172,28 @@ class HubApi:
         path: str,
         body: bytes | None,
         headers: Mapping[str, str],
-    ) -> tuple[int, bytes]:
+    ) -> _Reply:
         secure = self._context.wrap_socket(raw, server_hostname=self._name)
         with closing(HttpConnection(secure, self._host, self._port, self.url)) as connection:
             connection.check_certificate(self._check_certificate)
             headers = {"Content-Type": "application/json", **headers} if body else headers
             response = connection.request(method, path, headers, body, IDLE_TIMEOUT)
             response.use_idle_timeout(IDLE_TIMEOUT)  # `REQUEST_TIMEOUT` limits the total
-            return response.status, response.read_body(MAX_RESPONSE_BYTES)
+            content = response.read_body(MAX_RESPONSE_BYTES)
+            return _Reply(response.status, content, response.header("Date"))
 
 
 def _decode(body: bytes) -> _Response:
     return decoding.try_decode(body, _Response) or _Response()
 
 
-def _request_error(status: int, body: bytes, summary: str) -> RequestError:
-    response = _decode(body)
+def _request_error(reply: _Reply, summary: str) -> RequestError:
+    response = _decode(reply.body)
     if response.results:
         reason = response.results[-1].reason
         problem = response.results[-1].problem
     else:
         reason = str(response.error.get("reason", ""))
         problem = str(response.error.get("problem", ""))
-    detail = problem or f"the hub returned HTTP {status}"
-    return RequestError(status, reason or "refused", f"{summary}: {detail}")
+    detail = problem or f"the hub returned HTTP {reply.status}"
+    return RequestError(reply.status, reason or "refused", f"{summary}: {detail}")

@@ -14,7 +14,17 @@ from hub.rollouts import state_machine
 from tests.sim import commands
 from tests.sim.combined.manifests import Table
 from tests.sim.commands import deploy, run
-from tests.sim.sites import QUICK, app, builds, hold, newest, output_of, starts_at, three_sites
+from tests.sim.sites import (
+    QUICK,
+    app,
+    builds,
+    hold,
+    newest,
+    output_of,
+    starts_at,
+    submit,
+    three_sites,
+)
 from tests.sim.update_windows import OPENING, ROLLOUT, VALUES, builds_started_at
 from tests.support import deploy_keys
 
@@ -391,3 +401,26 @@ def test_hold_ends_the_wait_for_a_fixed_window(world) -> None:
     assert hold(world, "a", "--off") == ExitCode.OK  # the update waits for its window
     assert not world.hub.state.ledger.holds
     assert starts_at(world, "a") == starts
+
+
+@long
+@pytest.mark.parametrize("world", [{"a": 2}], indirect=True, ids=[""])
+@pytest.mark.parametrize("edit", [{}, {"every": "*"}], ids=["update", "switch"])
+def test_slow_clock_does_not_update_after_the_window(world, edit) -> None:
+    rollout = QUICK | {"window": {"opens": "1 8 * * *", "lasts": "1m"}}
+    assert deploy(world, {"web": app(1)}, rollout=rollout) == ExitCode.OK
+    for node in world.nodes.values():
+        node.has_ntp_time = False
+        node.clock_offset = -90.0
+    submit(world, {"web": app(2) | edit}, rollout=rollout)
+    in_the_window = output_of(world.run(100), "rollout status shop" if edit else "ps")
+    assert builds_started_at(world.run(230), "a") == [1]
+    assert "clock" in in_the_window
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True, ids=[""])
+def test_clock_that_agrees_with_the_hub_needs_no_ntp(world) -> None:
+    rollout = QUICK | {"window": {"opens": "0 8 * * *", "lasts": "1h"}}
+    world.nodes["n1"].has_ntp_time = False
+    for build in (1, 2):
+        assert deploy(world, {"web": app(build)}, rollout=rollout) == ExitCode.OK

@@ -22,12 +22,16 @@ from node.desired.stages.interim import ProposedUpdate
 from node.rollout.bake_time import BakeState
 from node.rollout.limits import AssignedReplicas
 from node.rollout.rollback import old_blue_green_replicas
+from node.rollout.update_clock import UNSET_CLOCK
 from node.rollout.update_permits import RevisionChange, needs_update_permit
 
 WINDOW_HOLD = Blocker(
     conditions.WINDOW_HOLD,
     "blocks update",
     "waiting for the update window; `edgectl deploy --now` ends the wait",
+)
+CLOCK_HOLD = Blocker(
+    conditions.WINDOW_HOLD, "blocks update", f"{UNSET_CLOCK}; `edgectl deploy --now` ends the wait"
 )
 PERMIT_HOLD = Blocker("permit", "blocks update", "waiting for the site's disruption limits")
 FAILED_NEED_HOLD = Blocker("needs", "blocks update", "a dependency has failed in the new revision")
@@ -74,9 +78,15 @@ def hold_updates(
             version = _held_version(update, inputs.rollback_policy.bake.state)
             place = structs.replace(place, version=version)
         elif deferred := update.replica.deferred:
-            decision.held_updates[slot] = BlockedUpdate(deferred, WINDOW_HOLD)
+            at = inputs.rollback_policy.limits.device.rollout_gates.at
+            decision.held_updates[slot] = BlockedUpdate(deferred, window_hold(at))
         decision.places[slot] = place
     return decision
+
+
+def window_hold(at: float | None) -> Blocker:
+    """Return the hold of an update outside its window; ``at`` is None if the clock is not set."""
+    return CLOCK_HOLD if at is None else WINDOW_HOLD
 
 
 def _find_hold(

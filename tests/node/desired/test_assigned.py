@@ -225,7 +225,8 @@ def test_update_outside_its_window_is_deferred():
     rollout = a.rollout(window=Window(opens="0 3 * * *", lasts=3_600.0))
     newest = structs.replace(STAGED, rollout=rollout)
     wanted = a.place("web/web.1", 2)
-    result = desired_state(CURRENT, assignment(wanted), signed_limits({"web": newest}, HERE, BOTH))
+    limits = signed_limits({"web": newest}, with_gates(HERE, at=0.0), BOTH)
+    result = desired_state(CURRENT, assignment(wanted), limits)
     assert (result.places, result.refused) == (CURRENT, ())
     assert result.held_updates == {"web/web.1": BlockedUpdate(wanted, WINDOW_HOLD)}
 

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.documents.upgrades import REASON_MAX, ReleaseBlob, UpgradePermit
+from edge.rollout.shapes import Window
 from edge.upgrades.releases import release_id
 from node.upgrade import decisions
 from node.upgrade.decisions import UpgradeInput
@@ -13,6 +14,8 @@ from tests.support import builders as a
 NEW, OLD = a.release(), a.release("old")
 STAGED = {"target": 2, "phase": "staged"}
 COMMITTED = {"target": 2, "phase": "committed", "running": NEW, "attempts": 1}
+NIGHTLY = a.rollout(window=Window(opens="0 3 * * *", lasts=3600.0))
+AT_NIGHT = a.upgrade(2, rollout=NIGHTLY)
 ABORT = {"upgrade": a.upgrade(3, target=2, action="abort")}
 
 
@@ -44,7 +47,8 @@ def inputs(record: dict, **changes) -> UpgradeInput:
         (STAGED, {"permit": UpgradePermit(target=2)}, "ready", ""),
         (STAGED | {"attempts": 1}, {}, "ready", ""),
         (STAGED, {"is_connected": False}, "waiting", ""),
-        (STAGED, {"is_window_open": False}, "waiting", ""),
+        (STAGED, {"upgrade": AT_NIGHT, "at": 5 * 3600.0}, "waiting", ""),
+        (STAGED, {"upgrade": AT_NIGHT, "at": 3 * 3600.0}, "installing", "activate"),
         (STAGED, {"blocker": "busy"}, "waiting", ""),
         (STAGED, {"upgrade": a.upgrade(3, target=2, action="pause")}, "pending", ""),
         (STAGED, ABORT, "reverted", ""),
@@ -88,7 +92,8 @@ def test_no_switch_to_a_release_that_cannot_use_the_proxy(
 def test_a_revert_ignores_the_window():
     permit = UpgradePermit(target=2, is_revert=True, attempt=1)
     record = STAGED | {"is_revert": True, "running": NEW}
-    step = decisions.next_step(inputs(record, permit=permit, is_window_open=False, **ABORT))
+    abort = a.upgrade(3, target=2, action="abort", rollout=NIGHTLY)
+    step = decisions.next_step(inputs(record, permit=permit, upgrade=abort))
     assert (step.action, step.is_revert) == ("activate", True)
 
 

@@ -212,6 +212,17 @@ def test_a_clock_at_1970_only_matters_for_a_window(
     assert device.status.state == state
 
 
+def test_upgrade_with_a_window_waits_for_a_wrong_clock_and_names_it(device: ScriptedUpgrade):
+    device.node.has_ntp_time = False
+    device.node.clock_offset = 240.0
+    device.wait(15)
+    window = Window(opens="* * * * *", lasts=3600)
+    upgrade = a.upgrade(releases=(RELEASE,), rollout=a.rollout(window=window))
+    device.receive(upgrade, device.permit(attempt=1))
+    assert device.status.state == "waiting"
+    assert "clock" in device.status.reason
+
+
 def test_a_replica_that_the_release_has_lost_is_a_regression(device: ScriptedUpgrade):
     start_trial(device)
     baseline = device.requests[-1].baseline

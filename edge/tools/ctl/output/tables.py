@@ -245,7 +245,7 @@ def _replica_note(row: ReplicaRow, *, is_brief: bool) -> str:
     if row.healthy and row.state not in IDLE_JOB_STATES:
         is_rotating = row.rotation not in {"", "current"}
         is_degraded = any(each.kind in DEGRADED_CONDITIONS for each in row.conditions)
-        is_delayed = conditions.delay_code(row) in {conditions.BUSY_HOLD, conditions.COPIES_HOLD}
+        is_delayed = conditions.delay_code(row) and row.reason
         note = row.reason if is_rotating or is_degraded or is_delayed else row.scale
     left = f"it left data behind on {row.data_left_on}" if row.data_left_on else ""
     data = "" if row.data_note in note else row.data_note

@@ -19,6 +19,8 @@ from edge.tools.sim.device.reconciler import SimReconciler
 from edge.tools.sim.device.replication import SimDriver
 from edge.tools.sim.device.services import SimFailoverService, SimReporter, SimServices
 from edge.tools.sim.device.uplink import SimUplink
+from edge.tools.sim.fleet import SIM_START_TIME
+from edge.tools.sim.network import BROKER
 from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
@@ -30,6 +32,7 @@ from node.host_checks import PODMAN_RECHECK_INTERVAL
 from node.reconcile.core import ReconcilerCore
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
+from node.rollout.update_clock import UpdateClock
 from node.services import DaemonParts
 
 HOUSEKEEPING_INTERVAL = 10.0
@@ -168,7 +171,18 @@ class SimDaemon:
             journal=context.journal,
             facts=machine.facts,
             detect_clock_jump=lambda: wall.detect_jump(context.wall(), self.clock()),
+            update_clock=UpdateClock(has_ntp_time=self._has_ntp_time, hub_time=self._hub_time),
         )
+
+    def _has_ntp_time(self) -> bool:
+        """Return False while a fault has changed the clock, as the kernel does."""
+        context = self.context
+        return context.has_ntp_time() and context.wall() == SIM_START_TIME + context.kernel.now
+
+    def _hub_time(self) -> float | None:
+        """Return the true time if the hub can be reached; the simulated hub has no HTTP server."""
+        is_reachable = self.context.interface.network.is_connected(self.context.spec.name, BROKER)
+        return SIM_START_TIME + self.context.kernel.now if is_reachable else None
 
     def _make_failover(self) -> SimFailoverService:
         return SimFailoverService(

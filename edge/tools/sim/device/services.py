@@ -120,6 +120,7 @@ class SimServices(ServiceRegistry):
         self._thread = thread
         self._has_folder = not context.settings.state.is_relative_to(FAKE_PATH)
         self._all.remove(self.leader_sockets)  # simulated programs call the coordinator
+        self._all.remove(self.hub_time)  # see `SimDaemon._hub_time`
         if not self._has_folder:
             self._all = [self.replication, self.floating_address, self.busy]
 
