@@ -2,7 +2,8 @@
 
 A *guard* is a replica whose running revision has ``busy.updates``. Its ``busy`` probe can delay its
 own restart, that of its ``together`` group, and that of its direct and indirect dependencies at its
-site.
+site. Those that it gains in a newer revision count too, and if they are new workloads, the probe
+delays their first start.
 
 A device gossips a request before it restarts such a workload, and the devices with guards gossip
 their probes' answers. The restart waits until every guard has answered.
@@ -21,14 +22,20 @@ from msgspec import Meta, Struct
 
 from edge.documents import Deployment
 from edge.model import Busy, ReplicaStatus, conditions
-from edge.names import Short, deployment_of, workload_of
+from edge.names import Short, deployment_of
 from edge.placement.colocation import colocation_group_key
 from edge.runs import dependencies
 from edge.util.units import DAY, format_exact_duration
 from netmesh.gossip import DEFERRED_KEY_PREFIX
 from node.containers.replica import Blocker, Replica
-from node.desired.restart_requests import PROBE_HOLD, RestartReason, RestartRequest
+from node.desired.restart_requests import (
+    PROBE_HOLD,
+    RestartReason,
+    RestartRequest,
+    first_start_subject,
+)
 from node.failover.models import replica_hash
+from node.rollout.revision_rules import DeploymentsByRevision
 
 Question = tuple[RestartReason, int]
 """What a probe learns: the reason for the restart, and the waiting revision."""
@@ -50,19 +57,21 @@ class Guard(Struct, frozen=True, kw_only=True):
     busy: Busy
     is_together: bool
     local_needs: frozenset[str]
+    """The `RestartRequest.subject` of each workload that it needs, or gains as a group member."""
     site_needs: frozenset[str]
-    """The workloads that it needs on any device of the site."""
+    """The subjects of the workloads that it needs on any device of the site."""
 
-    def protects(self, slot: str) -> bool:
+    def protects(self, request: RestartRequest) -> bool:
         """Return whether this replica's ``busy`` probe can delay a local replica's restart."""
         own = self.replica.slot
-        if deployment_of(slot) != self.replica.deployment:
+        if deployment_of(request.slot) != self.replica.deployment:
             return False
-        if slot == own or workload_of(slot) in self.site_needs:
+        if request.subject in self.site_needs:
             return True
-        if self.is_together:
-            return colocation_group_key(slot) == colocation_group_key(own)
-        return workload_of(slot) in self.local_needs
+        if self.is_together and colocation_group_key(request.slot) != colocation_group_key(own):
+            return False
+        is_member = self.is_together or request.slot == own
+        return request.subject in self.local_needs or (is_member and not request.is_first_start)
 
 
 class BusyAnswer(Struct, frozen=True, array_like=True):
@@ -103,25 +112,39 @@ class BusyTimer(Struct, frozen=True, kw_only=True):
         return BusyTimer(revision=revision, waited=self.elapsed(now), counted_at=now)
 
 
-def find_guard(replica: Replica, revision: Deployment) -> Guard | None:
+def find_guard(replica: Replica, revisions: DeploymentsByRevision) -> Guard | None:
     """Return a `Guard` that says which restarts a replica's ``busy`` probe can delay.
 
     Return None unless the workload has ``busy.updates``. The workload's dependencies are read from
-    ``revision``.
+    its running revision, and from the newer ones in ``revisions``.
     """
     busy = replica.workload.busy
     if busy is None or not busy.updates:
         return None
-    workloads = revision.workloads_by_name
-    needs = dependencies.all_dependencies(workloads, replica.workload.name)
-    chain = (workloads[name] for name in {replica.workload.name, *needs} & workloads.keys())
+    name = replica.workload.name
+    running = revisions[replica.deployment, replica.version]
+    local_needs: set[str] = set()
+    site_needs: set[str] = set()
+    for revision in revisions.values():
+        if revision.name == running.name and revision.version >= running.version:
+            workloads = revision.workloads_by_name
+            needs = dependencies.all_dependencies(workloads, name)
+            chain = (workloads[each] for each in {name, *needs} & workloads.keys())
+            local_needs.update(workloads if running.together else needs)
+            site_needs.update(dependencies.needed_at_site(chain))
     return Guard(
         replica=replica,
         busy=busy,
-        is_together=revision.together,
-        local_needs=frozenset(needs),
-        site_needs=frozenset(dependencies.needed_at_site(chain)),
+        is_together=running.together,
+        local_needs=_subjects(local_needs, running),
+        site_needs=_subjects(site_needs, running),
     )
+
+
+def _subjects(workloads: set[str], running: Deployment) -> frozenset[str]:
+    """Return the subjects of the workloads' restarts, and of the first starts of the new ones."""
+    new = workloads - running.workloads_by_name.keys()
+    return frozenset((*workloads, *map(first_start_subject, new)))
 
 
 def has_start_ended(status: ReplicaStatus) -> bool:
@@ -161,17 +184,17 @@ def restart_hold(request: RestartRequest, answers: Mapping[str, BusyAnswer]) -> 
     return None if all(question in each.idle for each in answers.values()) else PROBE_HOLD
 
 
-def request_key(deployment: str, workload: str) -> str:
+def request_key(deployment: str, subject: str) -> str:
     """Return the gossip key of a device's requests to restart a workload.
 
     The entry survives a restart of the daemon.
     """
-    return f"{DEFERRED_KEY_PREFIX}restart:{replica_hash(f'{deployment}/{workload}'):x}"
+    return f"{DEFERRED_KEY_PREFIX}restart:{replica_hash(f'{deployment}/{subject}'):x}"
 
 
-def answer_key(deployment: str, workload: str) -> str:
+def answer_key(deployment: str, subject: str) -> str:
     """Return the gossip key of a device's ``busy`` answers about a workload.
 
     The entry exists even while no restart is requested.
     """
-    return f"{DEFERRED_KEY_PREFIX}busy:{replica_hash(f'{deployment}/{workload}'):x}"
+    return f"{DEFERRED_KEY_PREFIX}busy:{replica_hash(f'{deployment}/{subject}'):x}"

@@ -103,6 +103,8 @@ class BusyService(OptionalService):
         for request in requests:
             if not agent.is_update_ready(request.slot, request.revision):
                 holds[request] = DOWNLOAD_HOLD
+            elif request.is_first_start:
+                continue
             elif request.reason == "update" and now < self._starting_until.get(request.slot, 0):
                 holds[request] = rules.STARTING_HOLD
             elif not self._would_interrupt(request.slot):
@@ -116,7 +118,7 @@ class BusyService(OptionalService):
         answers = {e.replica.slot: self._answer(e, questions[e.replica.slot], now) for e in guards}
         self._publish(guards, answers, asking)
         for request in asking:
-            local = [answers[each.replica.slot] for each in guards if each.protects(request.slot)]
+            local = [answers[each.replica.slot] for each in guards if each.protects(request)]
             holds[request] = self._find_hold(request, local, now)
         if holds != agent.restart_holds:
             agent.restart_holds = holds
@@ -138,9 +140,7 @@ class BusyService(OptionalService):
         }
 
     def _guards(self) -> list[Guard]:
-        revisions = self._agent.revisions
-        replicas = self._agent.replicas()
-        guards = (rules.find_guard(e, revisions[e.deployment, e.version]) for e in replicas)
+        guards = (rules.find_guard(e, self._agent.revisions) for e in self._agent.replicas())
         return [each for each in guards if each]
 
     def _container(self, slot: str) -> Container | None:
@@ -158,9 +158,9 @@ class BusyService(OptionalService):
 
         These are restarts on this device, and those of the replica's dependencies on neighbours.
         """
-        questions = {(e.reason, e.revision) for e in requests if guard.protects(e.slot)}
-        for workload in guard.site_needs:
-            key = rules.request_key(guard.replica.deployment, workload)
+        questions = {(e.reason, e.revision) for e in requests if guard.protects(e)}
+        for subject in guard.site_needs:
+            key = rules.request_key(guard.replica.deployment, subject)
             for _, asked in self._peer_entries(key, tuple[Question, ...]):
                 questions.update(asked)
         return sorted(questions)[:QUESTIONS_MAX]
@@ -300,12 +300,12 @@ class BusyService(OptionalService):
             answer = answers.get(replica.slot) or BusyAnswer(
                 replica.workload.name, guard.busy.at_most
             )
-            for workload in guard.site_needs:
-                by_key[rules.answer_key(replica.deployment, workload)].append(answer)
+            for subject in guard.site_needs:
+                by_key[rules.answer_key(replica.deployment, subject)].append(answer)
         entries: dict[str, object] = {key: rules.combine_answers(e) for key, e in by_key.items()}
         questions: dict[str, set[Question]] = defaultdict(set)
         for request in (each for each in requests if self._is_needed_at_site(each.slot)):
-            key = rules.request_key(deployment_of(request.slot), workload_of(request.slot))
+            key = rules.request_key(deployment_of(request.slot), request.subject)
             questions[key].add((request.reason, request.revision))
         entries |= {key: sorted(each)[:QUESTIONS_MAX] for key, each in questions.items()}
         self._gossip.publish({key: msgspec.msgpack.encode(e) for key, e in entries.items()})
@@ -313,6 +313,14 @@ class BusyService(OptionalService):
     def _is_needed_at_site(self, slot: str) -> bool:
         own = (each for each in self._agent.revisions.values() if each.name == deployment_of(slot))
         return any(workload_of(slot) in dependencies.needed_at_site(e.workloads) for e in own)
+
+    def _is_new_workload(self, request: RestartRequest) -> bool:
+        """Return whether an earlier revision that this device has lacks the request's workload."""
+        return any(
+            workload_of(request.slot) not in each.workloads_by_name
+            for each in self._agent.revisions.values()
+            if each.name == deployment_of(request.slot) and each.version < request.revision
+        )
 
     def _find_hold(
         self, request: RestartRequest, local: list[BusyAnswer], now: float
@@ -323,11 +331,14 @@ class BusyService(OptionalService):
         A neighbour's answer is ignored once the restart has waited for that probe's ``at_most``, so
         a hung neighbour cannot block it for ever.
         """
-        key = rules.answer_key(deployment_of(request.slot), workload_of(request.slot))
+        key = rules.answer_key(deployment_of(request.slot), request.subject)
         waited = now - self._requested_at[request]
         answers = {name: e for name, e in self._peer_entries(key, BusyAnswer) if waited < e.at_most}
         if local:
             answers[self._agent.device.name] = rules.combine_answers(local)
         gossip_at = max(self._started_at, self._mesh.view.reconnected_at) + STARTUP_GRACE_PERIOD
-        may_lack_gossip = now < gossip_at and self._is_needed_at_site(request.slot)
+        may_lack_gossip = now < gossip_at
+        if request.is_first_start:  # a guard announces itself once it has the revision too
+            may_lack_gossip = waited < STARTUP_GRACE_PERIOD and self._is_new_workload(request)
+        may_lack_gossip &= self._is_needed_at_site(request.slot)
         return rules.restart_hold(request, answers) or (PROBE_HOLD if may_lack_gossip else None)

@@ -227,6 +227,83 @@ def test_group_and_its_migration_wait_for_a_busy_member(world, settings) -> None
     assert running(world, "db")[0].version == 2
 
 
+def with_migration(build: int, job: str = "") -> Table:
+    if not job:
+        return {"web": guard(build)}
+    migration = {"image": f"registry.example/app:{build}", "every": "site", "run": {}}
+    return {"web": guard(build, needs=[job]), job: migration}
+
+
+def has_started(world: Simulation, name: str) -> bool:
+    return any(each.slot.startswith(f"shop/{name}") for each in world.container_runs)
+
+
+@long
+@one_device
+@with_and_without_rollout
+@pytest.mark.parametrize("together", [False, True], ids=["apart", "together"])
+def test_new_job_waits_for_the_busy_replica_that_will_need_it(world, settings, together) -> None:
+    settings = settings | {"together": together}
+    assert deploy(world, with_migration(1), **settings) == ExitCode.OK
+    web = make_busy(world)
+    submit(world, with_migration(2, "migrate"), **settings)
+    assert not has_started(world.run_for(90), "migrate")
+    assert running(world) == [web]
+    assert "web on n1 is busy" in output_of(world, "ps shop")
+    assert_nothing_is_degraded(world)
+    web.is_busy = False
+    assert run(world, "deploy shop.toml --yes --timeout 90s") == ExitCode.OK
+    assert has_started(world, "migrate")
+
+
+@one_device
+def test_renamed_job_does_not_run_under_a_busy_replica(world) -> None:
+    assert deploy(world, with_migration(1, "prepare")) == ExitCode.OK
+    make_busy(world)
+    assert deploy(world, with_migration(2, "migrate")) == ExitCode.FAILURE
+    assert not has_started(world.run_for(5), "migrate")
+
+
+@long
+def test_new_dependency_on_another_device_waits(world) -> None:
+    deploy_line(world)
+    web = make_busy(world)
+    edit = line(2, 1)
+    edit["cache"] = edit["db"]
+    edit["web"]["needs"] = ["db", "cache"]
+    submit(world, edit, rollout=QUICK)
+    assert not has_started(world.run_for(90), "cache")
+    assert_nothing_is_degraded(world)
+    web.is_busy = False
+    assert run(world, "deploy shop.toml --yes --timeout 90s") == ExitCode.OK
+
+
+@long
+@one_device
+def test_further_replica_of_a_dependency_does_not_wait(world) -> None:
+    def workloads(count: int) -> Table:
+        db = {"image": "registry.example/app:1", "replicas": count}
+        web = {key: each for key, each in guard(1, needs=["db"]).items() if key != "every"}
+        return {"web": web, "db": db}
+
+    assert deploy(world, workloads(1), together=True) == ExitCode.OK
+    make_busy(world)
+    assert deploy(world, workloads(2), together=True) == ExitCode.OK
+    assert len(running(world, "db")) == 2
+
+
+@long
+@one_device
+@pytest.mark.parametrize("old_job", ["", "migrate"], ids=["new", "changed"])
+def test_ps_names_the_busy_replica_of_a_waiting_job_until_now_is_given(world, old_job) -> None:
+    assert deploy(world, with_migration(1, old_job), rollout=QUICK) == ExitCode.OK
+    make_busy(world)
+    submit(world, with_migration(2, "migrate"), rollout=QUICK)
+    assert "web on n1 is busy" in output_of(world.run_for(30), "ps shop")
+    assert run(world, "deploy shop.toml --yes --now") == ExitCode.OK
+    assert builds(world) == {"a": "2"}
+
+
 def test_dependency_on_another_device_waits_also_without_the_hub(world) -> None:
     deploy_line(world)
     before = running(world)
