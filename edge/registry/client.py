@@ -264,13 +264,11 @@ class RegistryClient:
             return {"Authorization": self._logins[repository]}
         return {}
 
-    def _choose_proxy(self, at: Origin) -> proxies.Proxy | None:
+    def _choose_proxy(self, at: Origin) -> proxies.Proxy | ProxySetting | None:
         setting = self._device_proxy
         if setting is None or proxies.proxy_variable(at.scheme, self._environment):
             return proxies.choose_proxy(at.scheme, at.host, at.port, self._environment)
-        if not setting.is_used_for(at.host, at.port):
-            return None
-        return proxies.Proxy(host=setting.host, port=setting.port, headers=setting.headers)
+        return setting if setting.is_used_for(at.host, at.port) else None
 
     def _connect(self, at: Origin) -> HttpConnection:
         proxy = self._choose_proxy(at)

@@ -1,5 +1,6 @@
 """Resolves the URLs of a registry and connects to them, optionally through a proxy."""
 
+import socket
 import ssl
 from typing import NamedTuple
 from urllib.parse import urljoin, urlsplit
@@ -9,6 +10,8 @@ from edge.util.text_utils import format_host_for_url
 from edge.web import client
 from edge.web.client import HttpConnection
 from edge.web.proxies import Proxy
+from edge.web.proxy_setting import ProxySetting
+lazy from edge.web import tunnel
 
 CONNECT_TIMEOUT = 10.0  # seconds, for each address of a name
 URL_DISPLAY_LENGTH_MAX = 200  # characters
@@ -55,14 +58,26 @@ def resolve_url(at: Origin, path: str, location: str) -> tuple[Origin, str]:
     return Origin(parts.scheme, parts.hostname, port), path
 
 
-def connect(at: Origin, context: ssl.SSLContext | None, proxy: Proxy | None) -> HttpConnection:
+def connect(
+    at: Origin, context: ssl.SSLContext | None, proxy: Proxy | ProxySetting | None
+) -> HttpConnection:
     """Connect; raise `TrustError` for a wrong certificate, else `Unreachable`."""
     via = f" through the proxy {proxy.host}:{proxy.port}" if proxy else ""
     with client.translate_network_errors(f"cannot reach {at}{via}", ValueError):
         try:
             with client.translate_certificate_errors(at):
-                sock = client.connect(at.host, at.port, context, proxy, CONNECT_TIMEOUT)
+                sock = _open_socket(at, context, proxy)
         except ssl.SSLError as error:
             problem = f"cannot connect to {at}: it does not use TLS"
             raise ServerLacksTlsError(f"{problem} ({error.reason or error})") from error
         return HttpConnection(sock, at.host, at.port, at, proxy)
+
+
+def _open_socket(
+    at: Origin, context: ssl.SSLContext | None, proxy: Proxy | ProxySetting | None
+) -> socket.socket:
+    """Use `tunnel` for a device's proxy, so that a rejected login is not repeated."""
+    if context is None or not isinstance(proxy, ProxySetting):
+        return client.connect(at.host, at.port, context, proxy, CONNECT_TIMEOUT)
+    with tunnel.connect(proxy, at.host, at.port, CONNECT_TIMEOUT) as plain:
+        return context.wrap_socket(plain, server_hostname=at.host)

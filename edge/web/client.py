@@ -22,6 +22,7 @@ from edge.errors import TrustError, Unreachable, WireError
 from edge.util.debug_log import debug
 from edge.util.text_utils import format_host_for_url
 lazy from edge.web.proxies import Proxy
+lazy from edge.web.proxy_setting import ProxySetting
 
 DEFAULT_PORTS = {"https": 443, "http": 80}
 MIN_BYTES_PER_SECOND = 4096  # the speed of a 2G link
@@ -104,7 +105,12 @@ class HttpConnection:
     """
 
     def __init__(
-        self, sock: socket.socket, host: str, port: int, name: object, proxy: Proxy | None = None
+        self,
+        sock: socket.socket,
+        host: str,
+        port: int,
+        name: object,
+        proxy: Proxy | ProxySetting | None = None,
     ) -> None:
         """Take over a connected socket; errors call the server ``name``.
 
@@ -246,7 +252,11 @@ class HttpResponse:
 
 
 def connect(
-    host: str, port: int, context: ssl.SSLContext | None, proxy: Proxy | None, timeout: float
+    host: str,
+    port: int,
+    context: ssl.SSLContext | None,
+    proxy: Proxy | ProxySetting | None,
+    timeout: float,
 ) -> socket.socket:
     """Return a socket for `HttpConnection`; with TLS it is tunnelled through the proxy.
 

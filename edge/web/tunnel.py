@@ -2,15 +2,20 @@
 
 The proxy resolves the server's name, so the device needs no public DNS. The caller runs TLS through
 the tunnel. No error quotes the proxy's response, which may repeat the login.
+
+A company's directory may lock an account after a few failed logins. So once the proxy has rejected
+a login, this process does not send it again for a while, whoever asks for a tunnel.
 """
 
 import asyncio
 import re
 import socket
 import ssl
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http import HTTPStatus
+from typing import NamedTuple
 
 from edge.errors import ProxyError
 from edge.util.debug_log import debug
@@ -26,6 +31,32 @@ NAME_MISMATCH_CODES = frozenset({62, 64})  # X509_V_ERR_HOSTNAME_MISMATCH, …_I
 HUB_PORTS = frozenset({8443, 8883})
 OLD_TLS_REASONS = frozenset({"TLSV1_ALERT_PROTOCOL_VERSION", "UNSUPPORTED_PROTOCOL"})
 """How a handshake fails if the peer lacks TLS 1.3, which every hub has."""
+LOGIN_RETRY_DELAYS = (60.0, 120.0, 1800.0)
+"""Seconds for which a login is not sent after its first, second and any later rejection."""
+
+
+class _Rejection(NamedTuple):
+    failures: int
+    retry_at: float
+    accepts_basic: bool
+
+
+_rejections: dict[ProxySetting, _Rejection] = {}
+
+
+def _now() -> float:
+    return time.monotonic()  # noqa: TID251 - the callers share only this module
+
+
+def is_login_suspended(proxy: ProxySetting) -> bool:
+    """Return whether the proxy has rejected this login so recently that it is not sent."""
+    rejection = _rejections.get(proxy)
+    return rejection is not None and _now() < rejection.retry_at
+
+
+def resume_logins() -> None:
+    """Forget all rejections, because an operator asks for a new attempt."""
+    _rejections.clear()
 
 
 def connect(proxy: ProxySetting, host: str, port: int, timeout: float) -> socket.socket:
@@ -99,6 +130,8 @@ def detect_inspection(proxy: ProxySetting, host: str) -> Iterator[None]:
 def _request(proxy: ProxySetting, host: str, port: int) -> bytes:
     server = f"{format_host_for_url(host)}:{port}"
     debug("http", "CONNECT %s through the proxy %s", server, proxy.address)
+    if is_login_suspended(proxy):
+        raise _login_error(proxy, accepts_basic=_rejections[proxy].accepts_basic)
     headers = {"Host": server, "User-Agent": "tutti", **proxy.headers}
     lines = (f"CONNECT {server} HTTP/1.1", *(f"{name}: {text}" for name, text in headers.items()))
     return "\r\n".join(lines).encode() + HEADERS_END
@@ -133,7 +166,9 @@ def _check_response(response: bytearray, proxy: ProxySetting, host: str, port: i
         raise _no_tunnel_error(proxy, host, port, "it sent no HTTP response")
     status = int(status_line[1])
     if status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
-        raise _login_error(proxy, accepts_basic=bool(BASIC_CHALLENGE_PATTERN.search(response)))
+        accepts_basic = bool(BASIC_CHALLENGE_PATTERN.search(response))
+        _suspend_login(proxy, accepts_basic=accepts_basic)
+        raise _login_error(proxy, accepts_basic=accepts_basic)
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         raise _no_tunnel_error(proxy, host, port, f"HTTP {status}")
     if status >= HTTPStatus.MULTIPLE_CHOICES:
@@ -142,6 +177,15 @@ def _check_response(response: bytearray, proxy: ProxySetting, host: str, port: i
         if port in HUB_PORTS:
             advice += ", or run `edge-hub install --shared-port 443` on the hub"
         raise ProxyError("proxy-refused", problem, advice)
+    _rejections.pop(proxy, None)
+
+
+def _suspend_login(proxy: ProxySetting, *, accepts_basic: bool) -> None:
+    if not proxy.user:
+        return
+    failures = _rejections[proxy].failures + 1 if proxy in _rejections else 1
+    delay = LOGIN_RETRY_DELAYS[min(failures, len(LOGIN_RETRY_DELAYS)) - 1]
+    _rejections[proxy] = _Rejection(failures, _now() + delay, accepts_basic)
 
 
 def _login_error(proxy: ProxySetting, *, accepts_basic: bool) -> ProxyError:

@@ -80,6 +80,8 @@ class CertificateRenewer(Struct, kw_only=True):
 
     async def _renew(self) -> None:
         """Renew in a subprocess, so that its imports do not stay in memory."""
+        if self.link.is_proxy_login_suspended:  # the subprocess would send it again
+            return
         before = self._certificate()
         command = [*workers.EXIT_WITH_PARENT_WRAPPER, *workers.python_command("node.cli", "renew")]
         # The daemon ignores an invalid file, which must not stop renewals either.

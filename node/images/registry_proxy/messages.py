@@ -2,11 +2,13 @@
 
 import msgspec
 
-from edge.errors import EdgeError, RequestError, TemporaryError, Unreachable
+from edge.errors import EdgeError, ProxyError, RequestError, TemporaryError, Unreachable
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 from edge.web.proxy_setting import ProxySetting
 from node.images.source_config import SourceConfig
 
+PROXY_LOGIN_RETRY_DELAY = 900.0
+"""Seconds until a pull sends a rejected login again, which could lock the account."""
 HTTP_UNAUTHORISED = 401
 
 
@@ -133,6 +135,9 @@ def exception_to_pull_error(request_id: str, error: EdgeError, advice: str = "")
     delay = 0.0
     is_locked_out = True
     match error:
+        case ProxyError(kind="proxy-login") | RequestError(status=407):
+            delay = PROXY_LOGIN_RETRY_DELAY
+            is_locked_out = False
         case RequestError():
             is_locked_out = error.status == HTTP_UNAUTHORISED
         case Unreachable():
