@@ -12,6 +12,8 @@ from urllib.parse import quote, unquote, urlsplit
 import tomli
 
 from edge.errors import ConfigError
+from edge.util.text_utils import lookalike_character_hint
+from edge.web import proxy_exceptions
 from edge.web.proxies import DEFAULT_PORT
 from edge.web.proxy_setting import ProxySetting
 
@@ -22,10 +24,17 @@ EXCEPTION_PATTERN = re.compile(r"[A-Za-z0-9_.:/*\[\]-]+")
 URL_ADVICE = (
     "write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with a percent-encoded login"
 )
+SYNTAX_ADVICE = 'write proxy = "http://HOST:PORT"'
+BACKSLASH_ADVICE = "write a backslash as %5C"
 
 
 def parse_url(url: str, no_proxy: Sequence[str] = ()) -> ProxySetting:
     """Parse a proxy's URL and its exceptions; raise `ConfigError` if one is invalid."""
+    url = url.strip()
+    if not url.isprintable():  # `urlsplit` would drop the tab in "CORP\till"
+        raise ConfigError(
+            f"cannot use the proxy URL: it has a control character; {BACKSLASH_ADVICE}"
+        )
     invalid = ConfigError(f"cannot use the proxy URL: {URL_ADVICE}")
     try:
         parts = urlsplit(url if "://" in url else f"http://{url}")
@@ -47,12 +56,23 @@ def parse_url(url: str, no_proxy: Sequence[str] = ()) -> ProxySetting:
     )
 
 
+def check_exceptions(no_proxy: Sequence[str]) -> None:
+    """Raise `ConfigError` if a new setting has an exception that can never match.
+
+    `parse` accepts those, because a device that discarded its stored proxy would lose the hub.
+    """
+    if problem := proxy_exceptions.find_problem(no_proxy):
+        raise ConfigError(problem)
+
+
 def parse(text: str) -> ProxySetting | None:
     """Parse the file; return None if it names no proxy. Raises `ConfigError`."""
     try:
         table = tomli.loads(text)
-    except tomli.TOMLDecodeError, RecursionError:
-        raise ConfigError('it is not valid TOML; write proxy = "http://HOST:PORT"') from None
+    except tomli.TOMLDecodeError as error:
+        raise ConfigError(_describe_syntax_error(text, error.lineno, error.colno)) from None
+    except RecursionError:
+        raise ConfigError(f"it is not valid TOML; {SYNTAX_ADVICE}") from None
     url = table.pop("proxy", "")
     no_proxy = table.pop("no_proxy", [])
     if table:
@@ -60,6 +80,14 @@ def parse(text: str) -> ProxySetting | None:
     if not isinstance(no_proxy, list) or not all(isinstance(e, str) for e in (url, *no_proxy)):
         raise ConfigError("proxy must be a string, and no_proxy a list of strings")
     return parse_url(url, no_proxy) if url else None
+
+
+def _describe_syntax_error(text: str, line: int, column: int) -> str:
+    """Return the place and the likely cause. The parser's own message may quote the password."""
+    hint = lookalike_character_hint(text, line, column)
+    has_backslash = "\\" in text.split("\n")[line - 1]
+    advice = BACKSLASH_ADVICE if has_backslash else SYNTAX_ADVICE
+    return f"it is not valid TOML (at line {line}, column {column}){hint or f'; {advice}'}"
 
 
 def render_url(proxy: ProxySetting) -> str:

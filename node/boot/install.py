@@ -166,6 +166,7 @@ def _proxy_file(options: InstallOptions) -> tuple[FileSpec, ...]:
     if proxy is None:  # the argument is not shown, as it may be a URL with a password
         advice = 'give the path of a file with the line proxy = "http://HOST:PORT"'
         raise ConfigError(f"cannot use --proxy: {advice}")
+    proxyfile.check_exceptions(proxy.no_proxy)
     path = str(options.settings.proxy_file)
     return (FileSpec(path=path, text=proxyfile.render(proxy), mode=files.PRIVATE_MODE),)
 

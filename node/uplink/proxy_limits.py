@@ -1,11 +1,14 @@
-"""Reports what a device behind an HTTP proxy may lack, because the proxy carries no UDP."""
+"""Reports what a device behind an HTTP proxy may lack: UDP, and exceptions that work."""
 
 from collections.abc import Callable
 
+from edge.web import proxy_exceptions
 from node.desired.agent import Agent
 from node.lazy_service import OptionalService
 from node.runs.clock import MAX_NTP_WAIT_SECONDS
 
+EXCEPTION_KIND = "proxy-exception"
+EXCEPTION_ADVICE = "correct no_proxy in proxy.toml, or with `edgectl node network --no-proxy`"
 NTP_KIND = "proxy-ntp"
 NTP_SUMMARY = (
     "NTP has not set the clock, and cannot pass the proxy. After a boot, scheduled jobs, operating "
@@ -21,7 +24,7 @@ UDP_ADVICE = (
 
 
 class ProxyLimitsService(OptionalService):
-    """Reports to `edgectl doctor` what may fail behind an HTTP proxy, which carries no UDP."""
+    """Reports to `edgectl doctor` what may fail behind an HTTP proxy."""
 
     def __init__(
         self, agent: Agent, uptime: Callable[[], float], has_ntp_time: Callable[[], bool]
@@ -33,7 +36,12 @@ class ProxyLimitsService(OptionalService):
     def wake(self) -> None:
         ledger = self._agent.ledger
         problems = self._agent.problems
-        has_proxy = self._agent.device.proxy is not None
+        proxy = self._agent.device.proxy
+        has_proxy = proxy is not None
+        if proxy and (problem := proxy_exceptions.find_problem(proxy.no_proxy)):
+            problems.report(EXCEPTION_KIND, problem, EXCEPTION_ADVICE, is_limitation=True)
+        else:
+            problems.resolve(EXCEPTION_KIND)
         if has_proxy and self._uptime() >= MAX_NTP_WAIT_SECONDS and not self._has_ntp_time():
             problems.report(NTP_KIND, NTP_SUMMARY, NTP_ADVICE, is_limitation=True)
         else:

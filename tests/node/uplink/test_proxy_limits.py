@@ -27,3 +27,11 @@ def test_a_notice_lasts_while_the_device_has_a_proxy(uptime, has_ntp, gateway, e
     agent.device.proxy = None
     service.wake()
     assert not agent.problems.current()
+
+
+def test_a_stored_exception_that_never_matches_is_reported():
+    agent = MagicMock(problems=DeviceProblems())
+    agent.device.proxy.no_proxy = ("192.168.1.*",)
+    ProxyLimitsService(agent, lambda: 0, lambda: True).wake()
+    (problem,) = agent.problems.current()
+    assert "192.168.1.0/24" in problem.summary

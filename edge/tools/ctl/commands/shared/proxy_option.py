@@ -19,6 +19,7 @@ def read_proxy(url: str, no_proxy: Sequence[str] = ()) -> ProxySetting:
     Without a terminal, the password is the first line of stdin.
     """
     proxy = proxyfile.parse_url(url, no_proxy)
+    proxyfile.check_exceptions(no_proxy)
     if not proxy.user or proxy.password:
         return proxy
     if not terminal.is_interactive():
