@@ -118,7 +118,7 @@ def _running_state(
         return "downloading", pulling
     behind = [e for e in rows if e.running_revision != newest.version or e.state == "starting"]
     is_nowhere = len(behind) == len(rows)
-    awaited = [each for each in behind if each.state != "unknown" or is_nowhere]
+    awaited = [each for each in behind if is_nowhere or (each.node and each.state != "unknown")]
     return ("updating" if awaited or is_nowhere else "done"), awaited
 
 

@@ -13,7 +13,7 @@ from hub.dashboard.model.devices import DeviceSummary, group_by_site
 from hub.dashboard.model.jobs import JobSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
-from hub.dashboard.parts import attention, headline, recoveries, revisions
+from hub.dashboard.parts import attention, headline, recoveries, revisions, verdict
 from hub.dashboard.parts.attention import AttentionItem
 from hub.dashboard.parts.headline import FleetHeadline
 from hub.dashboard.parts.recoveries import AutoRecovery
@@ -126,18 +126,18 @@ def site_tiles(devices: Iterable[DeviceSummary], snapshot: DashboardSnapshot) ->
     Sites under maintenance are not highlighted.
     """
     alerting = snapshot.alerting_sites
-    critical = {site for e in snapshot.extras.alerts if e.is_critical for site in e.sites}
+    critical = verdict.critical_sites(snapshot)
     faults = (e for e in snapshot.problems if e.kind is not Kind.REPLICA_PENDING)
     troubled = {site for e in faults if e.code != "pending" for site in snapshot.problem_sites(e)}
     tiles = []
     for site, members in group_by_site(devices):
         tile = _tile(site, members)
+        state = "alert" if site in alerting else "problem"
         if site in snapshot.maintenance:
             tile = _under_maintenance(tile)
-        elif site in alerting and site in critical and tile.badge not in {"down", "offline"}:
-            tile = replace(tile, tint="tint-down", badge="down", state="alert")
+        elif site in critical and tile.badge not in {"down", "offline"}:
+            tile = replace(tile, tint="tint-down", badge="down", state=state)
         elif (site in alerting or site in troubled) and tile.badge not in FAULT_BADGES:
-            state = "alert" if site in alerting else "problem"
             tile = replace(tile, tint="tint-warning", badge="warning", state=state)
         tiles.append(tile)
     return tiles

@@ -143,6 +143,7 @@ def _text(devices: Sequence[DeviceSummary], replicas: Sequence[ReplicaSummary]) 
     moved = sum(len(each.moved) for each in devices)
     parts = [f"{healthy} of {pluralise(len(replicas), 'replica')} healthy"]
     parts += [f"{unverified} not verified"] if unverified else []
+    parts += [f"{badges['offline']} unknown"] if "offline" in badges else []
     parts += [f"{down} down"] if down else []
     parts += [f"{moved} failed over to neighbours"] if moved else []
     return f"{', '.join(parts)}." if replicas else "Nothing runs here."

@@ -63,9 +63,6 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
         tab = "sensor alert"
     else:
         title, tab = _quiet_headline(snapshot, is_all_known=not down and not badges.get("offline"))
-    awaited = (*snapshot.pending_devices, *attention.awaited_approvals(snapshot.problems, snapshot))
-    if awaited:
-        title += f" {pluralise(len(awaited), 'device')} awaiting approval."
     return FleetHeadline(title=title, text=text, tab=tab)
 
 
@@ -76,7 +73,10 @@ def _quiet_headline(snapshot: DashboardSnapshot, *, is_all_known: bool) -> tuple
         return title, "healthy"
     badges = {each.badge for each in attention.list_items(snapshot)}
     if badges - {"new", "busy"}:
-        title = f"The fleet needs attention. {title}"
+        title = "The fleet needs attention."
+    awaited = (*snapshot.pending_devices, *attention.awaited_approvals(snapshot.problems, snapshot))
+    if awaited:
+        title += f" {pluralise(len(awaited), 'device')} awaiting approval."
     return title, verdict.ATTENTION_TAB if badges or not snapshot.maintenance else "maintenance"
 
 
@@ -124,8 +124,8 @@ def _replica_summary(
     healthy = badges.get("ok", 0) - unverified
     if not total:
         return "Nothing is deployed yet."
-    if healthy == total:
-        return f"All {pluralise(total, 'replica')} {is_or_are(total)} healthy."
+    if healthy == total > 1:
+        return f"All {total} replicas are healthy."
     changing = total - healthy - unreachable - down - unverified
     counts = {
         "not verified": unverified,
@@ -136,4 +136,4 @@ def _replica_summary(
     parts = [f"{count} {is_or_are(count)} {state}" for state, count in counts.items() if count]
     parts += [f"{expected} of them under maintenance"] if expected else []
     summary = f"{healthy} of {pluralise(total, 'replica')} {is_or_are(healthy)} healthy"
-    return f"{summary}. {', '.join(parts)}."
+    return f"{summary}. {', '.join(parts)}." if parts else f"{summary}."

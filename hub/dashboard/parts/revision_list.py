@@ -34,9 +34,12 @@ def list_revisions(
     fleet = snapshot.rollouts.fleet
     kept = fleet.cache.history.deployments(row.name)
     is_staged = snapshot.rollouts.find_rollout(fleet.ledger.deployments[row.name]) is not None
+    running = {e.revision for e in snapshot.replicas.values() if e.row.deployment == row.name}
     entries = []
     for revision in reversed(rollout_rows.list_deployment_revisions(fleet.cache.history, row.name)):
         badge, label = _describe_older(revision, row, kept)
+        if label == "replaced" and revision.version in running:
+            label = "still running"
         if revision.version == row.version:
             badge = summary.badge
             label = "deployed" if summary.state == "done" else summary.state

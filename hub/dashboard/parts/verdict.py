@@ -36,6 +36,13 @@ def is_critical(problem: Problem) -> bool:
     return problem.severity == "error" and problem.kind.alert in CRITICAL_KINDS
 
 
+def critical_sites(snapshot: DashboardSnapshot) -> set[str]:
+    """Return the sites with a critical alert or problem. An outage may be only a restart."""
+    alerts = (e for e in snapshot.extras.alerts if e.is_critical and not e.is_resolving)
+    problems = (e for e in snapshot.problems if is_critical(e) and e.kind.alert != "workload-down")
+    return {site for each in (*alerts, *problems) for site in each.sites}
+
+
 def qualify_headline(title: str) -> str:
     """Append "but needs attention" to a headline such as "lab is up."."""
     return f"{title.removesuffix('.')}, but needs attention."

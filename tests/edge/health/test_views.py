@@ -291,7 +291,7 @@ def says_all_is_well(html):
     return tab.startswith(WELL_TABS) or h1.endswith(WELL_HEADLINES)
 
 
-@pytest.mark.parametrize("has_alerts", [False, True])
+@pytest.mark.parametrize("has_alerts", [False, pytest.param(True, marks=pytest.mark.long)])
 @pytest.mark.parametrize("build", [each[0] for each in STATES.values()], ids=STATES)
 def test_all_pages_agree_with_status(build, has_alerts):
     state = build()

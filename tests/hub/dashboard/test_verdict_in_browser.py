@@ -51,10 +51,11 @@ def test_during_a_download_the_pages_name_the_revision_that_runs(look):
     page = look(troubled_fleets.downloading(), WEB)
     assert "downloading" in page.inner_text("h1")
     assert "runs revision 1" in page.inner_text("#rollout")
-    assert column(page, "#replicas", "Revision") == ["1 downloading 2"]
+    assert column(page, "#replicas", "Revision") == ["1 (next: 2)"]
     assert "build 1" in page.inner_text("#revisions")
+    assert "replaced" not in page.inner_text("#revisions")
     page.goto("/nodes/n1")
-    assert column(page, "#replicas", "Revision") == ["1 downloading 2"]
+    assert column(page, "#replicas", "Revision") == ["1 (next: 2)"]
     page.goto("/?view=list")
     assert "web 1" in column(page, "#rows", "Runs")
     assert column(page, "#deployments", "Rollout") == ["downloading"]
@@ -85,7 +86,7 @@ def test_a_rollout_that_a_failure_has_paused_offers_abort_first(look):
 @pytest.mark.parametrize("path", ["/", "/sites/home", WEB])
 def test_a_device_that_needs_approval_is_named_with_a_link(look, path):
     page = look(troubled_fleets.unapproved(), path)
-    assert "is up" not in page.inner_text("h1")
+    assert not re.search(r"is up|not running", page.inner_text("h1"))
     link = page.locator("#attention").get_by_role("link", name="n2 awaiting approval")
     assert link.count() == 1
     link.click()
@@ -134,9 +135,11 @@ def test_a_stopped_deployment_is_called_stopped(look):
 
 
 def test_a_fork_is_red_and_names_its_site(look):
-    item = look(troubled_fleets.forked(), "/").locator(".attention-item")
+    page = look(troubled_fleets.forked(), "/")
+    item = page.locator(".attention-item")
     assert item.locator(".badge").get_attribute("class") == "badge down"
     assert "at home" in item.inner_text()
+    assert page.get_attribute(".sites a", "class") == "tint-down"
 
 
 def test_only_the_web_port_is_a_link(look):
