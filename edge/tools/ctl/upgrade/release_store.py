@@ -83,7 +83,7 @@ def changed_packages(old: LocalRelease, new: LocalRelease) -> tuple[str, ...]:
     """Return the names of the packages that differ between two images."""
     with suppress(OSError, KeyError):
         lists = (each.files[ROOT_BLOB].with_name("purls").read_text() for each in (old, new))
-        before, after = (set(each.split()) for each in lists)
+        before, after = ({e.partition("?")[0] for e in each.split()} for each in lists)
         return tuple(sorted({e.partition("@")[0].rpartition("/")[2] for e in before ^ after}))
     return ()
 

@@ -2,6 +2,9 @@
 
 Field names follow the SPDX 2.3 specification and the package URLs (purl) of Debian,
 PyPI and conda. The only timestamp is the build's SOURCE_DATE_EPOCH.
+
+Debian lists vulnerabilities by source package. Grype reads that from the purl's ``upstream``. Trivy
+reads it from ``sourceInfo``, and scans only the packages of an operating system that has an entry.
 """
 
 import hashlib
@@ -11,10 +14,13 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
+from urllib.parse import quote
 
 SPDX_NAMESPACE = "https://spdx.org/spdxdocs"
 """The URL prefix that the SPDX standard provides for SBOMs that are not hosted anywhere."""
 IMAGE_SPDX_ID = "SPDXRef-Image"
+SYSTEM_SPDX_ID = "SPDXRef-OperatingSystem-debian"
+DEBIAN_PURL = "pkg:deb/debian/"
 PURL_REFERENCE = {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl"}
 CPE_REFERENCE = {"referenceCategory": "SECURITY", "referenceType": "cpe23Type"}
 DEBIAN_RELEASE_PATTERN = re.compile(r"^base-files=(\d+)", re.MULTILINE)
@@ -46,7 +52,9 @@ def parse_debian_packages(listing: str) -> list[SbomEntry]:
     entries = []
     for line in listing.splitlines():
         name, version, arch, source, source_version = line.split("=")
-        url = f"pkg:deb/debian/{name}@{version}?arch={arch}{distro}"
+        url = f"{DEBIAN_PURL}{name}@{version}?arch={arch}{distro}"
+        if (source, source_version) != (name, version):
+            url += f"&upstream={quote(f'{source}@{source_version}', safe='')}"
         origin = f"{source} {source_version}"
         entries.append(SbomEntry(name=name, version=version, url=url, origin=origin))
     return sorted(entries)
@@ -103,6 +111,13 @@ def _render(
     """
     created = datetime.fromtimestamp(epoch, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     digest = hashlib.sha256(render_purl_list(listed).encode() + build.encode()).hexdigest()
+    packages = [root, *map(_package, listed)]
+    relationships = [_contains(root["SPDXID"], _spdx_id(each)) for each in listed]
+    debian = [each for each in listed if each.url.startswith(DEBIAN_PURL)]
+    if base := next((each for each in debian if each.name == "base-files"), None):
+        packages.append(_operating_system(base))
+        relationships.append(_contains(root["SPDXID"], SYSTEM_SPDX_ID))
+        relationships += (_contains(SYSTEM_SPDX_ID, _spdx_id(each)) for each in debian)
     document = {
         "spdxVersion": "SPDX-2.3",
         "dataLicense": "CC0-1.0",
@@ -111,8 +126,8 @@ def _render(
         "documentNamespace": f"{SPDX_NAMESPACE}/tutti-{digest}",
         "creationInfo": {"created": created, "creators": ["Tool: edgectl"]},
         "documentDescribes": [root["SPDXID"]],
-        "packages": [root, *map(_package, listed)],
-        "relationships": [_contains(root["SPDXID"], each) for each in listed],
+        "packages": packages,
+        "relationships": relationships,
     }
     return json.dumps(document, indent=1) + "\n"
 
@@ -124,6 +139,17 @@ def _image(title: str, version: str) -> dict[str, Any]:
         "downloadLocation": "NOASSERTION",
         "filesAnalyzed": False,
         "checksums": [{"algorithm": "SHA256", "checksumValue": version}],
+    }
+
+
+def _operating_system(base_files: SbomEntry) -> dict[str, Any]:
+    return {
+        "SPDXID": SYSTEM_SPDX_ID,
+        "name": "debian",
+        "versionInfo": re.split(r"\D", base_files.version)[0],
+        "downloadLocation": "NOASSERTION",
+        "filesAnalyzed": False,
+        "primaryPackagePurpose": "OPERATING-SYSTEM",
     }
 
 
@@ -139,17 +165,13 @@ def _package(entry: SbomEntry) -> dict[str, Any]:
         "filesAnalyzed": False,
         "externalRefs": references,
     }
-    source = {"sourceInfo": f"built from {entry.origin}"} if entry.origin else {}
+    source = {"sourceInfo": f"built package from: {entry.origin}"} if entry.origin else {}
     licence = {"licenseDeclared": entry.licence} if entry.licence else {}
     return fields | source | licence
 
 
-def _contains(root_id: str, entry: SbomEntry) -> dict[str, str]:
-    return {
-        "spdxElementId": root_id,
-        "relationshipType": "CONTAINS",
-        "relatedSpdxElement": _spdx_id(entry),
-    }
+def _contains(parent: str, child: str) -> dict[str, str]:
+    return {"spdxElementId": parent, "relationshipType": "CONTAINS", "relatedSpdxElement": child}
 
 
 def _spdx_id(entry: SbomEntry) -> str:
