@@ -22,6 +22,13 @@ INDEX_MEDIA_TYPES = frozenset(
         "application/vnd.docker.distribution.manifest.list.v2+json",
     }
 )
+CONFIG_MEDIA_TYPES = frozenset(
+    {
+        "application/vnd.oci.image.config.v1+json",
+        "application/vnd.docker.container.image.v1+json",
+        "application/octet-stream",  # from Docker 1.10
+    }
+)
 PREFERRED_CPU_VARIANTS = {"arm64": ("v8", "")}
 """Architecture → CPU variants in Podman's order of preference. By default it prefers none."""
 LOWEST_RANK = 9

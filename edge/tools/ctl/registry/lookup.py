@@ -254,6 +254,7 @@ class _Repository(Struct, frozen=True):
         if config is None or not DIGEST_PATTERN.fullmatch(config.digest):
             what = f"{self._client.name}/{self.repository}@{entry.digest}"
             raise WireError(f"cannot read {what}: it has no config blob")
+        _check_is_image(config)
         return PlatformImage(architecture=name, manifest=entry.digest, image_id=config.digest)
 
     def _single(self, body: bytes, listing: OciManifest) -> PlatformImage:
@@ -261,6 +262,7 @@ class _Repository(Struct, frozen=True):
         config = listing.config
         if config is None or not DIGEST_PATTERN.fullmatch(config.digest):
             raise WireError(f"cannot read image {self.repository}: it has no config")
+        _check_is_image(config)
         platform = indexes.decode_response(self.blob(config.digest), indexes.OciPlatform)
         name = platform.name or "unknown"
         digest = sha256_digest(body)
@@ -329,6 +331,14 @@ def explain_registry_error(reference: Reference, error: EdgeError) -> EdgeError:
             detail = re.sub(r"^cannot reach https?://" + re.escape(f"{registry}: "), "", str(error))
             return TemporaryError(f"cannot reach registry {registry}: {detail}; is it up?")
     return error
+
+
+def _check_is_image(config: OciDescriptor) -> None:
+    """Refuse an OCI artifact, as `oras push` makes it. Podman cannot pull one, even for a mount."""
+    if config.media_type and config.media_type not in indexes.CONFIG_MEDIA_TYPES:
+        problem = f"it is an OCI artifact ({config.media_type!r}), not an image"
+        advice = 'to mount its files, download them into a folder, and write { build = "FOLDER" }'
+        raise _UnusableImageError(f"{problem}; {advice}")
 
 
 def _missing(entries: Iterable[OciDescriptor], wanted: Collection[str]) -> str:

@@ -293,3 +293,14 @@ def test_reads_and_caches_exposed_ports(registry, tmp_path):
         registry.clear()
         assert lookup.exposed_ports(name, config["digest"]) == ("53/udp", "80/tcp")
         lookup.close()
+
+
+@pytest.mark.parametrize("is_indexed", [False, True])
+def test_an_artifact_is_refused(registry, resolve, is_indexed):
+    empty = registry.add({}) | {"mediaType": "application/vnd.oci.empty.v1+json"}
+    entry = registry.add({"config": empty, "layers": []}, tag="1", architecture="amd64")
+    if is_indexed:
+        registry.index("1", entry)
+    refusal = pytest.raises(ManifestError, match=r"artifact.*build = ")
+    with serve_scripted(registry.rule) as server, refusal:
+        resolve(server)
