@@ -40,7 +40,7 @@ def translate_host_path(service: ComposeService, mount: ComposeMount) -> Iterato
         yield IgnoredKey(source, at, "set the time zone with the TZ variable")
     elif target == "/dev":
         yield IgnoredKey(source, at, "list the hardware that the service needs under `devices`")
-    elif target in KERNEL_FOLDERS or target.startswith("/sys/"):
+    elif target in KERNEL_FOLDERS or target.startswith(("/proc/", "/sys/")):
         yield IgnoredKey(source, at, f"every container has its own {target}")
     elif source.startswith("/dev/") and target.startswith("/dev/") and target != SHM_PATH:
         yield from _device(mount, source)

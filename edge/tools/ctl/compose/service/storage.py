@@ -38,13 +38,13 @@ def translate_mounts(service: ComposeService) -> Iterator[Translation]:
         yield from _volumes_from(service, entry)
     for entry in service.at.get_or_empty("volumes").items():
         if entry.is_map and mounts.mount_type(entry) == "tmpfs":
-            yield _tmpfs_volume(entry)
+            yield from _tmpfs_volume(entry)
         elif entry.is_map and mounts.mount_type(entry) == "image":
             yield _image_volume(entry)
         else:
             yield from _mount(service, mounts.parse_mount(service.name, entry))
     for entry in service.get_list("tmpfs"):
-        yield ManifestField.list_item("tmpfs", _tmpfs(entry), entry)
+        yield from _tmpfs(entry)
     if at := service.get("shm_size"):
         yield ManifestField(("shm_size",), syntax.to_manifest_size(at), at)
 
@@ -129,8 +129,8 @@ def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation
         yield from host_paths.translate_host_path(service, mount)
     elif mount.target in (*KERNEL_FOLDERS, *host_paths.TIME_ZONE_FILES):
         yield IgnoredKey(mount.source, mount.at, f"every container has its own {mount.target}")
-    elif mount.target.startswith("/sys/"):
-        yield IgnoredKey(mount.source, mount.at, "every container has its own /sys")
+    elif mount.target.startswith(("/proc/", "/sys/")):
+        yield IgnoredKey(mount.source, mount.at, "every container has its own /proc and /sys")
     elif mount.has_host_path_source:
         yield from local_paths.translate_local_path(service, mount)
     else:
@@ -188,16 +188,19 @@ def _image_volume(at: YamlCursor) -> ManifestField:
     return ManifestField(path, process.qualify_image(source.text()), at)
 
 
-def _tmpfs_volume(at: YamlCursor) -> ManifestField:
+def _tmpfs_volume(at: YamlCursor) -> Iterator[Translation]:
     target = at.get("target")
     if target is None:
         raise at.error("cannot mount a tmpfs without `target`")
     size = at.get("tmpfs", "size")
     suffix = f":size={syntax.to_manifest_size(size)}" if size is not None else ""
-    return ManifestField.list_item("tmpfs", posixpath.normpath(target.text()) + suffix, at)
+    yield ManifestField.list_item("tmpfs", posixpath.normpath(target.text()) + suffix, at)
+    if mode := at.get("tmpfs", "mode"):
+        advice = f'to set one, write tmpfs: ["{target.text()}:mode=0755"]'
+        yield WarningNotice(f"this mode is not applied, so all users can write; {advice}", mode)
 
 
-def _tmpfs(at: YamlCursor) -> str:
+def _tmpfs(at: YamlCursor) -> Iterator[Translation]:
     """Convert ``/run:size=64m,uid=1000`` to manifest syntax."""
     target, _, options = at.text().partition(":")
     settings = dict(each.partition("=")[::2] for each in options.split(",") if each)
@@ -205,8 +208,12 @@ def _tmpfs(at: YamlCursor) -> str:
     if "size" in settings and not settings["size"].endswith("%"):
         node = replace(at.node, text=settings["size"])
         result.append(f"size={syntax.to_manifest_size(YamlCursor(node=node, path=at.path))}")
-    if "mode" in settings and "uid" not in settings:  # else it locks that uid out
+    has_owner = "uid" in settings or "gid" in settings
+    if "mode" in settings and not has_owner:  # else it locks that owner out
         result.append(f"mode={settings['mode'][-4:]}")
     result += ["exec"] if "exec" in settings else []
     path = posixpath.normpath(target)
-    return f"{path}:{','.join(result)}" if result else path
+    yield ManifestField.list_item("tmpfs", f"{path}:{','.join(result)}" if result else path, at)
+    if has_owner:
+        problem = f"a tmpfs cannot have an owner, so {path} belongs to root and has mode 1777"
+        yield WarningNotice(f"{problem}; a program that checks this must use a subfolder", at)

@@ -170,3 +170,23 @@ def test_image_volume_becomes_a_mounted_image():
 def test_image_volume_needs_a_target_and_no_subpath(keys):
     with pytest.raises(ManifestError, match="image"):
         service(f"volumes: [{{type: image, source: model{keys}}}]")
+
+
+@pytest.mark.parametrize("source", ["/proc/diskstats", "./diskstats"])
+def test_ignores_a_mount_inside_proc(source):
+    lines = f"volumes: ['{source}:/proc/diskstats:ro']"
+    assert "volumes" not in service(lines)
+    assert "has its own /proc" in conversion_notices(lines)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "tmpfs: ['/run/app:uid=1000,gid=1000,mode=0700']",
+        "tmpfs: ['/run/app:gid=1000,mode=0770']",
+        "volumes: [{type: tmpfs, target: /run/app, tmpfs: {mode: 0700}}]",
+    ],
+)
+def test_warns_that_a_tmpfs_is_writable_by_all(lines):
+    assert service(lines)["tmpfs"] == ["/run/app"]
+    assert "warning" in conversion_notices(lines)
