@@ -198,4 +198,6 @@ def _round_trip(table: TomlTable, template: Workload) -> Workload:
         # msgspec ends its message with the path: " - at `$.ports[0].host`".
         problem, _, at = str(error).partition(" - at `$")
         place = table.place.at(*re.findall(r"[a-z_]+", at))
+        if limit := re.fullmatch(r"Expected `(?:array|object)` of length <= (\d+)", problem):
+            problem = f"at most {limit[1]} entries are allowed; remove some"
         raise place.error(f"cannot use this: {problem}") from error

@@ -81,3 +81,10 @@ def test_a_compose_file_names_volumes_and_folders_as_it_mounts_them():
     (recorder,) = compose_files.parse(compose_files.converted(COMPOSE)).workloads
     sources = [each.source for each in recorder.template.volumes]
     assert recorder.template.backup.exclude == (*sources[1:3], f"{sources[0]}/cache", "/mnt/usb")
+
+
+def test_too_many_exclusions_are_explained():
+    paths = ", ".join(f"app_config/{number}" for number in range(65))
+    text = COMPOSE.replace("Old_Clips, ./clips, app_config/cache, /mnt/usb]", f"{paths}]")
+    with pytest.raises(ManifestError, match="at most 64"):
+        compose_files.converted(text)
