@@ -48,6 +48,7 @@ def write_boot_config(root: Path, is_mounted: Callable[[Path], bool] = Path.is_m
     with suppress(OSError):  # on a worn-out card, even stat() can fail
         if is_mounted(card):
             network, problem = read_network_settings(card)
+            problem = problem or _describe_misnamed_file(card)
     with suppress(OSError, ValueError, ConfigError):
         network = networkfile.parse((root / TRIAL_FILE).read_text(encoding="utf-8"))
         problem = ""
@@ -73,6 +74,13 @@ def read_network_settings(card: Path) -> tuple[NetworkFile, str]:
         return NetworkFile(), str(error)
     except (OSError, ValueError) as error:
         return NetworkFile(), f"cannot read network.toml: {error}"
+
+
+def _describe_misnamed_file(card: Path) -> str:
+    """Return a problem if Notepad has appended ``.txt`` to a settings file's name, or ""."""
+    for path in sorted(card.glob("*.toml.txt", case_sensitive=False)):
+        return f"{path.name} is ignored; rename it to {path.stem}"
+    return ""
 
 
 def default_hostname(root: Path) -> str:

@@ -124,3 +124,10 @@ def test_only_root_can_read_the_wifi_file(root):
     firstboot.write_boot_config(root, Path.is_dir)
     assert (root / "run" / network_config.WIFI_FILE).stat().st_mode & 0o777 == 0o600
     assert (root / "run" / network_config.NODE_SETTINGS_FILE).stat().st_mode & 0o777 == 0o644
+
+
+@pytest.mark.parametrize("name", ["network.toml", "proxy.toml", "join.toml"])
+def test_reports_a_file_that_notepad_has_renamed(root, name):
+    (root / firstboot.CONFIG_PARTITION_DIR / f"{name}.txt").write_text('hostname = "till-7"')
+    firstboot.write_boot_config(root, Path.is_dir)
+    assert f"rename it to {name}" in card_problem(root)
