@@ -10,6 +10,7 @@ import hashlib
 import itertools
 import tarfile
 from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
 from stat import S_ISDIR, S_IXUSR
 
 from edge import manifest
@@ -80,12 +81,18 @@ def read_folders[T](parsed: Manifest, convert: Callable[[list[LocalEntry]], T]) 
 
 
 def _tar_parts(entries: Iterable[LocalEntry]) -> Iterator[_Part]:
+    """Yield the parts of the tar. A file that links lead to is stored once, with hard links."""
+    stored_as: dict[Path, str] = {}
     for path, source, status in entries:
         is_folder = S_ISDIR(status.st_mode)
         header = tarfile.TarInfo(path)
         header.type = tarfile.DIRTYPE if is_folder else tarfile.REGTYPE
         header.mode = 0o755 if is_folder or status.st_mode & S_IXUSR else 0o644
         header.size = 0 if is_folder else status.st_size
+        if header.size and stored_as.setdefault(source, path) != path:
+            header.type = tarfile.LNKTYPE
+            header.linkname = stored_as[source]
+            header.size = 0
         yield header.tobuf(tarfile.PAX_FORMAT, "utf-8")
         if header.size:
             yield StoredFile(str(source), header.size)

@@ -4,6 +4,8 @@ import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 
 import msgspec
@@ -20,6 +22,7 @@ from edge.tools.ctl.deploy.loading.project_folder import (
     ProjectFolder,
 )
 from edge.tools.ctl.home import contexts
+from edge.util.notices import warning_line
 from edge.util.text_utils import decode_text
 from edge.util.units import KIB
 lazy from edge.tools.ctl.compose import loader  # imports the YAML parser: 50 ms
@@ -28,6 +31,7 @@ lazy from edge.tools.ctl.compose.project import ConversionResult
 STDIN_NAME = "stdin"
 SERVICES_KEY_PATTERN = re.compile(r"^services[ \t]*:", re.MULTILINE)
 YAML_SUFFIXES = frozenset({".yaml", ".yml"})
+FILE_WARNINGS_MAX = 5
 SIGNING_BYTES_PER_WORKLOAD = 2 * KIB
 """Room for what signing adds to a manifest's workload, such as image digests."""
 
@@ -50,7 +54,8 @@ def load_manifest(
 
 def _parse(text: str, file: str, options: ComposeOptions, on_read: PathCallback | None) -> Manifest:
     if is_compose(file, text) or options.is_discovered:
-        return loader.load_compose(text, file, ProjectFolder(file, Path(), on_read), options)
+        project = ProjectFolder(file, Path(), on_read)
+        return _with_file_warnings(loader.load_compose(text, file, project, options), project)
     if options.more_files or options.env_files:
         raise ManifestError("several -f and --env-file are for Compose files only", file=file)
     if options.profiles or options.without:
@@ -64,7 +69,12 @@ def _parse(text: str, file: str, options: ComposeOptions, on_read: PathCallback 
     parsed = folder_archives.archive_large_folders(mounted, "mounts", room)
     seeded = manifest.with_seeds(parsed, project.read_folder)
     parsed = folder_archives.archive_large_folders(seeded, "seeds", room)
-    return signed_credentials.check_manifest(mounted, seeded, parsed)
+    return _with_file_warnings(signed_credentials.check_manifest(mounted, seeded, parsed), project)
+
+
+def _with_file_warnings(parsed: Manifest, project: ProjectFolder) -> Manifest:
+    mistakes = islice(project.mistakes.values(), FILE_WARNINGS_MAX)
+    return replace(parsed, notices=(*parsed.notices, *map(warning_line, mistakes)))
 
 
 def convert_compose(path: Path, options: ComposeOptions) -> ConversionResult:

@@ -9,7 +9,8 @@ from stat import S_ISREG
 from edge import folders
 from edge.folders import FolderContents
 from edge.model.folders import FolderEntry
-from edge.tools.ctl.deploy.loading import local_folders
+from edge.tools.ctl.deploy.loading import file_mistakes, local_folders
+from edge.tools.ctl.deploy.loading.file_mistakes import LFS_POINTER_MAX_BYTES
 from edge.tools.ctl.deploy.loading.local_folders import LocalEntry
 from edge.tools.ctl.home.protected_files import ProtectedFiles
 from edge.util.text_utils import join_truncated
@@ -36,6 +37,8 @@ class ProjectFolder:
         self._on_read = on_read
         self._contents: dict[Path, FolderContents | OSError] = {}
         """Each folder is read once, however many services mount it."""
+        self.mistakes: dict[Path, str] = {}
+        """What is wrong with the files that were read, if anything (`file_mistakes`)."""
 
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
@@ -47,6 +50,7 @@ class ProjectFolder:
         if len(content) > MAX_PROJECT_FILE_BYTES:
             advice = f"shorten it, or {folders.IMAGE_MOUNT_ADVICE}"
             raise OSError(EFBIG, f"{FILE_TOO_LARGE_MESSAGE}; {advice}")
+        self._check_content(name, content)
         return content
 
     def read_outside(self, name: str, patterns: Iterable[str]) -> bytes:
@@ -90,6 +94,8 @@ class ProjectFolder:
                 self._contents[path] = error.with_traceback(None)  # its frames hold the files
         if isinstance(contents := self._contents[path], OSError):
             raise contents
+        for entry in contents.folder.entries:
+            self._check_content(f"{name}/{entry.path}", entry.content)
         return contents
 
     def list_image_folder(self, name: str) -> list[LocalEntry]:
@@ -97,13 +103,22 @@ class ProjectFolder:
         items = list(local_folders.list_folder(self._resolve(name), self._folder.resolve()))
         entries = [each for each in items if isinstance(each, LocalEntry)]
         if skipped := join_truncated(each for each in items if isinstance(each, str)):
-            advice = f"use only files, folders and links whose target exists within {self._folder}"
+            top = self._folder.resolve()
+            advice = f"use only files, folders and links whose target exists within {top}"
             raise OSError(EINVAL, f"{skipped} cannot be sent; {advice}")
         for entry in (e for e in entries if f"/{local_folders.WHITEOUT_PREFIX}" in f"/{e.path}"):
             raise OSError(EINVAL, f"an image cannot contain {entry.path!r}; rename that file")
         if not entries:
             raise OSError(EINVAL, "the folder is empty")
+        for entry in filter(_is_lfs_pointer, entries):
+            mistake = file_mistakes.describe_mistake(entry.path, entry.source.read_bytes())
+            raise OSError(EINVAL, mistake)
         return entries
+
+    def _check_content(self, name: str, content: bytes) -> None:
+        path = Path(name)
+        if mistake := file_mistakes.describe_mistake(str(path), content):
+            self.mistakes[path] = mistake
 
     def _resolve(self, name: str) -> Path:
         try:
@@ -119,3 +134,8 @@ class ProjectFolder:
         if self._on_read is not None:
             self._on_read(path)
         return path
+
+
+def _is_lfs_pointer(entry: LocalEntry) -> bool:
+    is_small = S_ISREG(entry.status.st_mode) and entry.status.st_size <= LFS_POINTER_MAX_BYTES
+    return is_small and file_mistakes.is_lfs_pointer(entry.source.read_bytes())

@@ -39,11 +39,12 @@ def layer(image):
     return image.open_layer(image.index.layers[0].digest).read()
 
 
-def test_the_layer_is_a_tar_of_the_files_without_links_or_special_bits(folder):
+def test_the_layer_is_a_tar_of_the_files_without_symbolic_links_or_special_bits(folder):
     (folder / "link").symlink_to("sub/weights")
     (folder / "empty").chmod(0o4700)
     with tarfile.open(fileobj=io.BytesIO(layer(build(folder)))) as tar:
-        files = {each.name: tar.extractfile(each).read() for each in tar if each.isfile()}
+        files = {each.name: tar.extractfile(each).read() for each in tar if not each.isdir()}
+        assert not any(each.issym() for each in tar)
         assert {each.mode for each in tar} == {0o644, 0o755}
     assert files == FILES | {"link": FILES["sub/weights"]}
 
@@ -81,3 +82,23 @@ def test_an_unusable_folder_is_refused_at_its_line(folder, name):
     with pytest.raises(ManifestError) as caught:
         build(folder, name)
     assert caught.value.line == 4
+
+
+def test_a_file_with_links_to_it_is_stored_once(folder):
+    size = len(layer(build(folder)))
+    (folder / "snapshot").symlink_to("sub/weights")
+    assert len(layer(build(folder))) < size + 10_000
+
+
+def test_a_git_lfs_pointer_is_refused(folder):
+    (folder / "sub/model.onnx").write_text("version https://git-lfs.github.com/spec/v1\nsize 9\n")
+    with pytest.raises(ManifestError, match=r"sub/model\.onnx .*git lfs pull"):
+        build(folder)
+
+
+def test_a_link_that_leaves_the_project_is_refused_with_the_projects_path(folder, monkeypatch):
+    monkeypatch.chdir(folder.parent)
+    (folder / "link").symlink_to(folder.parent.parent)
+    parsed = manifest.parse(MANIFEST.format(folder="model"), file="shop.toml")
+    with pytest.raises(ManifestError, match=f"within {folder.parent}"):
+        folder_images.read_folders(parsed, len)
