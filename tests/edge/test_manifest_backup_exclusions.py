@@ -87,4 +87,4 @@ def test_too_many_exclusions_are_explained():
     paths = ", ".join(f"app_config/{number}" for number in range(65))
     text = COMPOSE.replace("Old_Clips, ./clips, app_config/cache, /mnt/usb]", f"{paths}]")
     with pytest.raises(ManifestError, match="at most 64"):
-        compose_files.converted(text)
+        compose_files.parse(compose_files.converted(text))

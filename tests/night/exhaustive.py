@@ -210,7 +210,7 @@ SECURITY_PARTS = {
         "replaced operators, devices, canaries and voters",
         integration(
             "operator_succession unverified_revisions replaced_canaries_and_voters approvals"
-            " node_replace wipe held_sites site_windows"
+            " node_replace wipe held_sites site_windows hub_time"
         ),
         ("edge/trust", "edge/tools/ctl/fleet", "edge/tools/ctl/failover"),
     ),

@@ -31,7 +31,7 @@ SERVICE = "name: shop\nservices:\n  app:\n    image: a.b/c:1\n    "
     ],
     ids=["crlf", "lfs", "lf", "no-script"],
 )
-def test_unusable_file_is_named_once(tmp_path, monkeypatch, file, text, content, cause):
+def test_unusable_file_is_named_once(tmp_path, monkeypatch, *, file, text, content, cause):
     monkeypatch.chdir(tmp_path)
     Path("bin").mkdir()
     Path("bin/start.sh").write_bytes(content)
