@@ -91,19 +91,10 @@ class _Daemon:
         self.report_due = asyncio.Event()
         self.status_due = asyncio.Event()
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
-        clock = ClockJumpDetector(device.clock() - seconds_since_boot())
         self.disks = DiskMonitor(settings)
         self.system_journal = JournalMapping()
         self.hub_time = HubTime(seconds_since_boot)
-        self.agent = Agent(
-            device=device,
-            evicted=self.disks.evicted,
-            is_wiped=device.store.state.exists(WIPE_FILE_NAME),
-            journal=journal.load(settings.state / status.EVENTS_FILE),
-            facts=facts.collect_facts(settings.state),
-            detect_clock_jump=lambda: clock.detect_jump(device.clock(), seconds_since_boot()),
-            update_clock=UpdateClock(has_ntp_time=has_ntp_time, hub_time=self.hub_time.read),
-        )
+        self.agent = self._build_agent()
         self.agent.problems.on_change = self.report_due.set
         hotplug = devfs.HotplugWatcher(devfs.host_dev_folder())
         self.host = self._build_host_config()
@@ -280,6 +271,20 @@ class _Daemon:
         """Handle `edge-node leave`, after which systemd stops the containers."""
         self.reconciler.core.runs.expect_stop(self.agent.observed.containers)
         self.failover.leave()
+
+    def _build_agent(self) -> Agent:
+        device = self.device
+        settings = self.settings
+        clock = ClockJumpDetector(device.clock() - seconds_since_boot())
+        return Agent(
+            device=device,
+            evicted=self.disks.evicted,
+            is_wiped=device.store.state.exists(WIPE_FILE_NAME),
+            journal=journal.load(settings.state / status.EVENTS_FILE),
+            facts=facts.collect_facts(settings.state),
+            detect_clock_jump=lambda: clock.detect_jump(device.clock(), seconds_since_boot()),
+            update_clock=UpdateClock(has_ntp_time=has_ntp_time, hub_time=self.hub_time.read),
+        )
 
     def _build_host_config(self) -> HostSettings:
         state, run = self.settings.state, self.settings.run
