@@ -56,7 +56,7 @@ def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
 def switch_remedy(code: str, rows: Iterable[SwitchRow]) -> str | None:
     """Return the remedy for one of a deployment's waits (``rows``); None if it ends by itself.
 
-    ``--now`` applies to all sites, so it is not offered if it would cause an outage at any of them.
+    ``--now`` applies to all sites, so it is not offered unless it would free all of them.
     """
     if code == switches.OFFLINE and any(each.code == switches.NEEDED for each in rows):
         return REPAIR_ADVICE

@@ -95,6 +95,7 @@ def _prospect(
         history=history,
         last=state.assignments,
         placed=replace(schedule.placed, places=schedule.desired.places),
+        voters=state.ledger.voters,
         emergencies={name for name, e in scheduled if state.ledger.is_emergency(name, e.version)},
     )
     waits = switch_gate.find_waits(gate)

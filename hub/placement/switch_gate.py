@@ -8,22 +8,25 @@ The old replicas of a site stop all at once, so the gate opens only if the new o
 - Every device has answered the hub's notice (`Upcoming`): it has the revision, its images and its
   secrets, its update window is open, and none of its changed replicas is busy.
 
-A rollback, ``--now`` and an edit that only adds or only removes workloads skip these checks. So
-does a site whose last switch is blocked, because it is down already. No switch begins at a site
-with a device that runs 0.6.0 or is on trial. A held site switches only to the revision of its hold,
-and never together with other sites.
+A rollback and an edit that only adds or only removes workloads skip these checks. So does a site
+whose last switch is blocked, because it is down already. ``--now`` and a hold on an older revision
+keep only the checks without which a new replica could not start.
+
+No switch begins at a site with a device that runs 0.6.0 or is on trial. A held site switches only
+to the revision of its hold, and never together with other sites.
 """
 
 from collections.abc import Container, Iterable, Iterator, Mapping
 
 from msgspec import Struct, field
 
-from edge.documents import Assignment, Deployment, schemas
+from edge.documents import Assignment, Deployment, Voters, schemas
 from edge.model import conditions
 from edge.model.switches import HELD, NEEDED, OFFLINE, OUTDATED, PREPARING, TURN, UNSCHEDULABLE
 from edge.names import NodeName, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Placement, layouts
 from edge.placement.layouts import LayoutChange
+from edge.placement.quorum import quorum_size
 from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
@@ -59,6 +62,7 @@ class GateInput(Struct, frozen=True, kw_only=True):
     history: RevisionHistory
     last: Mapping[str, Assignment]
     placed: Placement
+    voters: Mapping[str, Voters]
     emergencies: Container[str]
     """The deployments whose scheduled revision has ``--now``."""
     _changes: dict[tuple[str, int, frozenset[int]], LayoutChange] = field(default_factory=dict)
@@ -109,11 +113,15 @@ def find_waits(inputs: GateInput) -> dict[SiteKey, SiteWait]:
     return waits
 
 
-def skips_gate(inputs: GateInput, name: str, site: str) -> bool:
-    """Return whether a site switches in its turn, without asking its devices first."""
+def _is_older(inputs: GateInput, name: str, site: str) -> bool:
     own = inputs.lagging.get((name, site)) or inputs.lagging[name, ANY_SITE]
-    target = inputs.target(name, site)
-    if name in inputs.emergencies or target.version < own.version:
+    return inputs.target(name, site).version < own.version
+
+
+def _skips_gate(inputs: GateInput, name: str, site: str) -> bool:
+    """Return whether a site switches in its turn, even if its new replicas cannot start."""
+    own = inputs.lagging.get((name, site)) or inputs.lagging[name, ANY_SITE]
+    if _is_older(inputs, name, site) and (name, site) not in inputs.held:
         return True
     if not (inputs.sites[site].assigned.get(name) or inputs.is_joint((name, site))):
         return True  # nothing serves there
@@ -134,23 +142,34 @@ def _waits(
         yield SiteWait(OUTDATED, f"waits until {names} has finished its upgrade from {release}")
     if any(device.device in inputs.last and inputs.last[device.device].ahead for device in devices):
         yield SiteWait(NEEDED, "waits until its devices connect after their offline bundle")
-    if skips_gate(inputs, name, site):
+    if _skips_gate(inputs, name, site):
         return
     change = inputs.change(name, site, inputs.sites[site].revisions_in_use(name))
+    starting = {row.name for row in change.starting}
+    unschedulable = starting & (unplaced.get(key, set()) | unplaced.get((name, ANY_SITE), set()))
+    is_urgent = name in inputs.emergencies or _is_older(inputs, name, site)
     if silent := [each for each in devices if not each.is_working]:
         owned = (each for device in silent for each in _workloads_on(inputs, name, device))
-        blocked = change.blocked_workloads(owned)
-        code = NEEDED if blocked or len(silent) == len(devices) else OFFLINE
-        names = join_truncated(each.name for each in silent)
-        yield SiteWait(code, f"waits until {names} is back, or revoked")
-    starting = {row.name for row in change.starting}
-    unschedulable = unplaced.get(key, set()) | unplaced.get((name, ANY_SITE), set())
-    if names := join_truncated(sorted(unschedulable & starting)):
+        blocked = change.blocked_workloads(owned, has_quorum=_has_quorum(inputs, site))
+        reason = f"waits until {join_truncated(each.name for each in silent)} is back, or revoked"
+        if blocked or unschedulable or len(silent) == len(devices):
+            yield SiteWait(NEEDED, reason)
+        elif not is_urgent:
+            yield SiteWait(OFFLINE, reason)
+    if names := join_truncated(sorted(unschedulable)):
         yield SiteWait(UNSCHEDULABLE, f"waits until a device can run {names}")
+    if is_urgent:
+        return
     for device in devices:
         yield from _unsettled(inputs, name, device)
     answers = (_answer(device, inputs.target(name, site)) for device in devices)
     yield from sorted(filter(None, answers), key=lambda e: e.code not in conditions.DELAY_HOLDS)
+
+
+def _has_quorum(inputs: GateInput, site: str) -> bool:
+    voters = inputs.voters[site].voters if site in inputs.voters else ()
+    working = sum(e.is_working and e.device in voters for e in inputs.sites[site].devices)
+    return not voters or working >= quorum_size(len(voters))
 
 
 def _workloads_on(inputs: GateInput, name: str, device: DeviceStatus) -> Iterator[str]:

@@ -111,7 +111,7 @@ def _add_switches(
     fleet: Fleet, plan: DeployPlan, inputs: ImpactInput, planned: PlannedRevision
 ) -> DeployPlan:
     """Add the layout switches. A site whose last switch is blocked waits for no offline device."""
-    plan = switch_plan.add_switches(plan, inputs, planned.in_use, planned.updated_replicas)
+    plan = switch_plan.add_switches(plan, inputs, planned)
     if not any(each.offline for each in plan.switches):
         return plan
     status, _ = fleet.hub.status(plan.name)

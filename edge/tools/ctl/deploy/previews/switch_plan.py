@@ -5,32 +5,25 @@ from functools import cache
 
 from msgspec.structs import replace
 
-from edge.api.nodes import ReplicaRow
-from edge.documents import Deployment, schemas
-from edge.names import NodeName
+from edge.documents import schemas
+from edge.names import NodeName, workload_of
 from edge.placement import NodeView, layouts
 from edge.placement.layouts import LayoutChange
+from edge.placement.quorum import quorum_size
+from edge.tools.ctl.deploy.planning.planner import PlannedRevision
 from edge.tools.ctl.deploy.previews.impact import ImpactInput
 from edge.tools.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteSwitch
 from edge.util.text_utils import join_truncated, names_by_reason
 
 
-def add_switches(
-    plan: DeployPlan,
-    inputs: ImpactInput,
-    in_use: Iterable[Deployment],
-    replicas: Iterable[ReplicaRow],
-) -> DeployPlan:
+def add_switches(plan: DeployPlan, inputs: ImpactInput, planned: PlannedRevision) -> DeployPlan:
     """Return a plan with its switches, in which every replica that they restart is changed."""
     after = inputs.after
-    revisions = {each.version: each for each in in_use if each.version != after.version}
+    revisions = {each.version: each for each in planned.in_use if each.version != after.version}
     assigned: dict[str, set[int]] = {}
-    silent_workloads: dict[str, set[str]] = {}
-    for row in replicas:
+    for row in planned.updated_replicas:
         if row.deployment == after.name and row.site and row.wanted in revisions:
             assigned.setdefault(row.site, set()).add(row.wanted)
-            if row.node in inputs.unavailable:
-                silent_workloads.setdefault(row.site, set()).add(row.workload)
     devices: dict[str, list[NodeView]] = {}
     for node in (each for each in inputs.nodes.values() if each.ready and each.schema):
         devices.setdefault(node.site, []).append(node)
@@ -53,10 +46,7 @@ def add_switches(
     is_joint = any(layouts.spans_sites(revisions[each], after) for each in sources)
     switches = tuple(
         replace(
-            _site_switch(
-                site, change, devices.get(site, ()), inputs, silent_workloads.get(site, ())
-            ),
-            is_joint=is_joint,
+            _site_switch(site, change, devices.get(site, ()), inputs, planned), is_joint=is_joint
         )
         for site, change in changes.items()
     )
@@ -69,7 +59,7 @@ def _site_switch(
     change: LayoutChange,
     devices: Sequence[NodeView],
     inputs: ImpactInput,
-    silent_workloads: Iterable[str],
+    planned: PlannedRevision,
 ) -> SiteSwitch:
     offline = [each.name for each in devices if each.name in inputs.unavailable]
     return SiteSwitch(
@@ -77,17 +67,33 @@ def _site_switch(
         stops=tuple(sorted({row.name for row in change.stopping})),
         starts=tuple(sorted({row.name for row in change.starting})),
         offline=() if change.is_one_sided else tuple(sorted(offline)),
-        blocked=tuple(sorted(change.blocked_workloads(silent_workloads))) if offline else (),
+        blocked=_blocked_workloads(site, change, offline, planned) if offline else (),
         outdated=tuple(sorted(e.name for e in devices if e.schema < layouts.SWITCH_SCHEMA)),
     )
 
 
+def _blocked_workloads(
+    site: str, change: LayoutChange, offline: Container[str], planned: PlannedRevision
+) -> tuple[str, ...]:
+    """Return the new workloads that cannot start without a site's offline devices."""
+    own = (e for e in planned.updated_replicas if e.deployment == planned.deployment.name)
+    silent = (row.workload for row in own if row.node in offline)
+    voters = planned.failover.inputs.voters.get(site, ())
+    online = sum(each not in offline for each in voters)
+    has_quorum = not voters or online >= quorum_size(len(voters))
+    without_data = (e.slot for e in planned.placement.unplaced if e.data_node in offline)
+    blocked = {row.name for row in change.starting}.intersection(map(workload_of, without_data))
+    return tuple(sorted(blocked | change.blocked_workloads(silent, has_quorum=has_quorum)))
+
+
 def skip_gates(plan: DeployPlan, sites: Container[str] | None = None) -> DeployPlan:
-    """Return a plan in which these sites, or all as with ``--now``, wait for no offline device."""
-    switches = (
-        replace(each, skips_gate=True) if sites is None or each.site in sites else each
-        for each in plan.switches
-    )
+    """Return a plan in which these sites wait for no offline device.
+
+    Without ``sites``, they are those that ``--now`` frees, as their new replicas can start.
+    """
+    if sites is None:
+        sites = {each.site for each in plan.switches if not each.blocked}
+    switches = (replace(e, skips_gate=True) if e.site in sites else e for e in plan.switches)
     return replace(plan, switches=tuple(switches))
 
 
@@ -115,8 +121,7 @@ def _offline_warnings(switches: Sequence[SiteSwitch]) -> Iterator[str]:
     waiting = [each for each in switches if not each.skips_gate]
     if offline := _list_waiting((each.site, each.offline) for each in waiting):
         if blocked := _list_blocked(waiting):
-            risk = f"--now would leave {blocked} down until then"
-            yield f"warning: {offline} is back or revoked; {risk}"
+            yield f"warning: {offline} is back or revoked, because {blocked} needs that"
         else:
             yield f"warning: without --now, {offline} is back or revoked"
     stopping = [each for each in switches if each.skips_gate and each.blocked]
