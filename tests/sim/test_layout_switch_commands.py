@@ -207,12 +207,18 @@ def test_failed_switch_fails_the_deploy(world, settings) -> None:
     assert deploy(world.run_for(20), {"store": DB | CRASH}, **settings) == ExitCode.ROLLOUT_FAILED
 
 
+def fail_during_switch(world: Simulation, workloads: dict, **settings: object) -> str:
+    """Switch off an idle device so late that a switch begins without it, and return its name."""
+    lost = max(SITE_A - {*running(world.run_for(20)).values()})
+    world.nodes[lost].cut_power()
+    assert deploy(world, workloads, "--now", **settings) == ExitCode.TIMED_OUT
+    return lost
+
+
 @with_and_without_rollout
 def test_barrier_that_waits_for_a_device_is_an_outage(world, settings) -> None:
     assert deploy(world, {"web": WEB}) == ExitCode.OK
-    lost = lose_idle_device(world)
-    strict = {"web": WEB | {"failover": "strict"}}
-    assert deploy(world, strict, "--now", **settings) == ExitCode.TIMED_OUT
+    lost = fail_during_switch(world, {"web": WEB | {"failover": "strict"}}, **settings)
     assert lost in last_error(world)
     assert not running(world)
     problems = {each.kind: each for each in diagnosis.current_problems()}
@@ -238,16 +244,50 @@ def test_now_is_not_offered_if_the_new_replicas_need_the_device(world, failover)
     strict = {"web": WEB | {"failover": "strict"}}
     assert deploy(world, strict, "--timeout 10s") == ExitCode.TIMED_OUT
     assert "without --now" not in warnings(world)
-    assert "web at site a down" in warnings(world)
+    assert "web at site a" in warnings(world)
     assert lost in last_error(world)
     assert "--now" not in last_error(world)
     assert [e["code"] for e in output_json(world, "rollout status shop")["switches"]] == ["needed"]
     assert not any("--now" in each.advice for each in diagnosis.current_problems())
 
     assert deploy(world, strict, "--now --timeout 20s") == ExitCode.TIMED_OUT
-    assert f"down until {lost}" in warnings(world)
+    assert lost in last_error(world)
     assert "--now" not in warnings(world)
-    assert not running(world)
+    assert bool(running(world)) == (failover == "available")
+    world.nodes[lost].boot()
+    assert run(world, "rollout watch shop --timeout 3m") == ExitCode.OK
+
+
+@pytest.mark.parametrize("world", [{"a": 2}], indirect=True, ids=[""])
+def test_now_keeps_a_replica_whose_successor_would_lack_a_quorum(world) -> None:
+    assert deploy(world, {"web": WEB | {"failover": "none"}}) == ExitCode.OK
+    before = running(world.run_for(20))
+    (lost,) = world.nodes.keys() - before.values()
+    world.nodes[lost].cut_power()
+    strict = {"web": WEB | {"failover": "strict"}}
+    assert deploy(world.run_for(40), strict, "--now --timeout 20s") == ExitCode.TIMED_OUT
+    assert lost in warnings(world)
+    assert running(world) == before
+
+
+def test_now_keeps_a_replica_whose_successor_fits_only_the_offline_device(world) -> None:
+    assert deploy(world, {"db": DB, "web": WEB}) == ExitCode.OK
+    lost = lose_idle_device(world)
+    assert run(world, f"node label {lost} role=store") == ExitCode.OK
+    before = running(world)
+    edited = {"store": WEB | {"require": {"role": "store"}}, "front": WEB}
+    options = "--now --allow-unplaced --leave-data --timeout 20s"
+    assert deploy(world, edited, options) == ExitCode.TIMED_OUT
+    assert "--now" not in last_error(world)
+    assert running(world) == before
+
+
+def test_hold_on_an_older_revision_waits_for_a_device_that_it_needs(world) -> None:
+    assert deploy(world, {"web": WEB | {"failover": "strict"}}) == ExitCode.OK
+    assert deploy(world.run_for(20), {"web": WEB}) == ExitCode.OK
+    lose_idle_device(world)
+    assert run(world, "rollout hold shop --site a --to 1 --yes --timeout 20s") == ExitCode.TIMED_OUT
+    assert running(world)
 
 
 @two_sites
@@ -266,9 +306,7 @@ def test_now_is_not_offered_for_one_site_if_another_needs_its_device(world) -> N
 @pytest.mark.parametrize("web", [WEB, DB | {"failover": "available"}], ids=["stateless", "data"])
 def test_undo_ends_the_outage_of_a_blocked_switch(world, settings, web) -> None:
     assert deploy(world, {"web": web}, **settings) == ExitCode.OK
-    lost = lose_idle_device(world)
-    strict = {"web": web | {"failover": "strict"}}
-    assert deploy(world, strict, "--now --timeout 20s", **settings) == ExitCode.TIMED_OUT
+    lost = fail_during_switch(world, {"web": web | {"failover": "strict"}}, **settings)
     assert "rollout undo" in last_error(world)
     assert not running(world)
     assert run(world, "rollout undo shop --yes --timeout 30s") == ExitCode.OK
@@ -278,46 +316,6 @@ def test_undo_ends_the_outage_of_a_blocked_switch(world, settings, web) -> None:
     world.run_for(30)
     assert [each.version for each in world.container_runs if each.is_running] == [3]
     assert not output_json(world, "rollout status shop")["switches"]
-
-
-@two_sites
-@pytest.mark.parametrize("is_held", [True, False], ids=["held", "waiting"])
-def test_stop_names_what_a_site_with_another_layout_keeps_running(world, is_held) -> None:
-    assert deploy(world, {"db": DB, "web": WEB}) == ExitCode.OK
-    if is_held:
-        assert run(world, "rollout hold shop --site a --yes") == ExitCode.OK
-    else:
-        lose_idle_device(world)
-    deploy(world, {"store": DB, "web": WEB}, "--timeout 30s")
-    assert run(world, "stop shop/web --yes") == ExitCode.OK
-    assert "layout" not in warnings(world)
-    assert run(world, "stop shop/store --yes") == ExitCode.OK
-    assert running(world).keys() == {"shop/db~a"}
-    assert all(each in warnings(world) for each in ("site a", "running db"))
-    assert run(world, "stop shop/db --yes") == ExitCode.OK
-    assert "same program" not in warnings(world)
-    assert not running(world)
-
-
-def test_deploy_warns_that_a_rename_starts_a_stopped_workload(world) -> None:
-    assert deploy(world, {"db": DB, "web": WEB}) == ExitCode.OK
-    assert run(world, "stop shop/db --yes") == ExitCode.OK
-    assert "edgectl stop" not in str(plan(world, {"web": WEB})["warnings"])
-    assert deploy(world, {"store": DB, "web": WEB}) == ExitCode.OK
-    assert all(each in warnings(world) for each in ("db was stopped", "starts store"))
-    assert "shop/store~a" in running(world)
-
-
-@pytest.mark.parametrize("option", ["", "--site a"], ids=["everywhere", "site"])
-def test_end_of_a_hold_warns_that_a_rename_starts_a_stopped_workload(world, option) -> None:
-    assert deploy(world, {"db": DB}) == ExitCode.OK
-    assert run(world, "rollout hold shop --site a --yes") == ExitCode.OK
-    assert deploy(world, {"store": DB}) == ExitCode.OK
-    assert run(world, f"stop shop/db --yes {option}") == ExitCode.OK
-    assert "starts store" in warnings(world)
-    assert run(world, "rollout hold shop --site a --off --yes") == ExitCode.OK
-    assert all(each in warnings(world) for each in ("db was stopped", "starts store"))
-    assert running(world).keys() == {"shop/store~a"}
 
 
 @two_sites

@@ -10,19 +10,21 @@ from edge.tools.ctl.deploy.planning import planner
 from edge.tools.ctl.deploy.previews import builder
 from edge.tools.ctl.deploy.previews.separations import refusal
 from edge.tools.ctl.fleet.fleet import Fleet
-from edge.tools.ctl.rollout import old_revisions
 
 
 def check_data(
-    fleet: Fleet, order: SiteStop, change: tuple[int, int], problem: str, *, leaves_data: bool
+    fleet: Fleet,
+    order: SiteStop,
+    change: tuple[Deployment, Deployment],
+    problem: str,
+    *,
+    leaves_data: bool,
 ) -> list[str]:
     """Raise if a replica would lose its data; return the warnings of ``--leave-data``.
 
     ``change`` has the site's revision before and after the order.
     """
-    old, new = (fetch_revision(fleet, order.name, each) for each in change)
-    if old is None or new is None or old.version == new.version:
-        return []
+    old, new = change
     request = DeployRequest(
         name=new.name,
         workloads=new.workloads,
@@ -44,10 +46,3 @@ def check_data(
     if separations and not leaves_data:
         raise ConfigError(f"{problem}: {refusal.format_refusal(separations)}")
     return refusal.format_consequences(separations)
-
-
-def fetch_revision(fleet: Fleet, name: str, number: int) -> Deployment | None:
-    newest = fleet.snapshot.require_deployment(name)
-    if number == newest.version:
-        return newest
-    return old_revisions.fetch_unverified_revision(fleet, name, number)

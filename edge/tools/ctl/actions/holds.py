@@ -15,14 +15,14 @@ from edge.rollout.replacement import can_keep_container
 from edge.rollout.waves import wave_of
 from edge.tools.ctl.actions import hold_data
 from edge.tools.ctl.deploy.planning import site_stops
-from edge.tools.ctl.deploy.revisions import stopped_sites, wave_resolution
+from edge.tools.ctl.deploy.revisions import overrides, stopped_sites, wave_resolution
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import not_found
 from edge.tools.ctl.rollout import current_revision, old_revisions
 from edge.tools.ctl.rollout.current_revision import CurrentRevision
 from edge.tools.ctl.waiting import loop
-from edge.tools.ctl.waiting.site_holds import HoldApplied, HoldRows, is_being_replaced
+from edge.tools.ctl.waiting.site_holds import HoldApplied, HoldRows, is_changing
 from edge.trust import authority
 from edge.util.text_utils import join_truncated
 
@@ -65,28 +65,34 @@ def prepare(  # noqa: PLR0913 - one parameter for each option
         warnings += _canary_warnings(current, order, devices)
     if (to or is_off) and revision != held_at:
         source = held_at or _running_revision(fleet, current, site)
-        change = (source, revision or current.effective.version)
-        warnings += hold_data.check_data(fleet, order, change, problem, leaves_data=leaves_data)
-        warnings += _restart_warnings(fleet, order, change)
+        numbers = (source, revision or current.effective.version)
+        old, new = (old_revisions.fetch_for_comparison(fleet, newest, each) for each in numbers)
+        if old and new and old.version != new.version:
+            warnings += _check_stops(fleet, site, old, new, problem)
+            change = (old, new)
+            warnings += hold_data.check_data(fleet, order, change, problem, leaves_data=leaves_data)
     is_lapsed = before and authority.lapsed_signers(fleet.ledger, order.stream, fleet.now())
     is_new = revision != held_at or bool(is_lapsed)
     return PreparedHold(current=current, order=order, is_new=is_new, warnings=tuple(warnings))
 
 
-def _restart_warnings(fleet: Fleet, order: SiteStop, change: tuple[int, int]) -> Iterator[str]:
-    """Warn of the stopped workloads that may start as a site goes from one revision to another."""
-    old, new = (hold_data.fetch_revision(fleet, order.name, each) for each in change)
-    if old is None or new is None:
-        return
-    stops = site_stops.fetch_stops(fleet.snapshot, order.name)
-    orders = [each for site, each in stops.items() if site in {order.site, ALL_SITES}]
-    stopped = stopped_sites.stopped_by(orders, old)
-    still_stopped = stopped_sites.stopped_by(orders, new)
-    action = f"revision {new.version}"
-    if names := join_truncated(sorted((stopped - still_stopped) & new.workloads_by_name.keys())):
-        yield f"{names} was stopped with `edgectl stop`; {action} starts it at site {order.site}"
-    if warning := stopped_sites.describe_renamed_stop(old, new, stopped, still_stopped, action):
-        yield warning
+def _check_stops(
+    fleet: Fleet, site: str, old: Deployment, new: Deployment, problem: str
+) -> list[str]:
+    """Raise if a site would start a stopped workload as it goes from one revision to another.
+
+    If a deploy has ended that stop, and the site only follows now, return a warning instead.
+    """
+    orders = site_stops.fetch_stops(fleet.snapshot, old.name)
+    ended = set(overrides.stopped_workloads(old, orders.get(ALL_SITES)))
+    for stop in (orders[each] for each in (site, ALL_SITES) if each in orders):
+        if stop.applies_to(new.version):
+            if conflict := stopped_sites.describe_conflict(old, new, stop):
+                raise ConfigError(f"{problem}: {conflict}")
+            ended = {each for each in ended if not stop.includes(each)}
+    names = join_truncated(sorted(ended.difference(overrides.stopped_workloads(new))))
+    effect = f"revision {new.version} ends that at site {site}"
+    return [f"{names} was stopped with `edgectl stop`; {effect}"] if names else []
 
 
 def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
@@ -215,5 +221,5 @@ def submit(fleet: Fleet, prepared: PreparedHold, timeout: float | None) -> None:
         rollout = None if order.held_at else hub.get_rollout_with_encrypted_logs(name)
         return HoldRows(nodes=nodes, status=hub.status(name)[0], rollout=rollout)
 
-    unchanged = {(row.slot, row.revision) for row in before if not is_being_replaced(row)}
+    unchanged = {(row.slot, row.revision) for row in before if not is_changing(row)}
     loop.wait(HoldApplied(order=stored[0], unchanged=unchanged), loop.periodic(fetch), timeout)

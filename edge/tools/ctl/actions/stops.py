@@ -25,7 +25,13 @@ from edge.tools.ctl.remote import targets
 from edge.tools.ctl.rollout import current_revision, old_revisions
 from edge.tools.ctl.waiting import loop, watch
 from edge.tools.ctl.waiting.deploy import DeploymentRows, Election
-from edge.tools.ctl.waiting.site_stops import OrderStep, SiteStarted, SiteStopped, SurplusRemoved
+from edge.tools.ctl.waiting.site_stops import (
+    CountReached,
+    OrderStep,
+    SiteStarted,
+    SiteStopped,
+    covered_replicas,
+)
 from edge.trust import authority
 from edge.util.text_utils import join_truncated
 
@@ -40,6 +46,10 @@ class PreparedStop(Struct, frozen=True, kw_only=True):
     """The revision in effect, with the workloads of the other revisions that may run."""
     running: Sequence[Deployment]
     """The revision in effect, and then the one that an unfinished rollout replaces."""
+    in_use: Sequence[Deployment]
+    """The revisions that the sites run, or may get without a further command."""
+    newest: int
+    """The number of the newest revision."""
     document: SiteStop
     stored: SiteStop | None
     """The order that `document` replaces, unless that is empty."""
@@ -76,19 +86,21 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool, verb: str = 
     problem = f"cannot {verb} {target}{sites.describe_place(site)}"
     newest = fleet.snapshot.require_deployment(deployment_of(target))
     fleet.require_permitted(newest.name, problem)
-    running = _running_revisions(fleet, newest) if site == ALL_SITES else (newest,)
-    revisions = (*running, newest, *old_revisions.fetch_held(fleet, newest))
-    deployment = _with_all_workloads(*revisions)
-    if held := _held_revision(fleet, newest, site):
-        deployment = replace(newest, workloads=held.workloads)
+    running = _running_revisions(fleet, newest)
+    in_use = _revisions_in_use(fleet, newest, running[0], site)
+    if site in site_stops.fetch_holds(fleet.snapshot, newest.name) and in_use:
+        deployment = replace(newest, workloads=_with_all_workloads(*in_use).workloads)
+    else:
+        deployment = _with_all_workloads(*running, *in_use, newest)
     selected = {each.name for each in targets.matching_workloads(deployment, target)}
+    name = target.partition("/")[2]
+    names = _covered_names(in_use, name, site, problem, is_stop=is_stop) if name else set()
     orders = site_stops.fetch_stops(fleet.snapshot, newest.name)
     stored = orders.pop(site, None)
     before = stored if stored and stored.applies_to(deployment.version) else None
     is_retired = before is not None and not is_stop  # its devices may all have moved
     has_devices = site != ALL_SITES and not is_retired
     devices = sites.require_site(fleet.snapshot.nodes(), site) if has_devices else []
-    name = target.partition("/")[2]
     is_verified = stored is None or site_stops.is_verified(fleet.snapshot, stored)
     if before and (name or before.held_at) and not is_verified:
         advice = "run `edgectl operator countersign` first, or name the whole deployment"
@@ -96,7 +108,7 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool, verb: str = 
     document = site_stops.next_stop(fleet, newest, site, before if is_verified else None)
     try:
         change = stopped_sites.after_stop if is_stop else stopped_sites.after_start
-        document = replace(document, workloads=change(deployment, site, before, name), until=0)
+        document = replace(document, workloads=change(deployment, site, before, names), until=0)
         _check_devices(document, devices if is_stop else [])
     except ConfigError as error:
         raise ConfigError(f"{problem}: {error}") from error
@@ -109,29 +121,69 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool, verb: str = 
     warnings = [
         *(_stop_warnings(newest, document, devices) if is_stop else _start_warnings(inactive))
     ]
-    if is_stop and name:
-        warnings += _other_layout_warnings(fleet, revisions, document, name)
+    if is_stop and (others := join_truncated(sorted(names - selected))):
+        warnings.append(f"this also stops {others}, which is {name} in another revision")
     if before and before.counts and not is_verified:
         warnings.append("the counts of `edgectl scale` cannot be verified, so this ends them")
     lapsed = authority.lapsed_signers(fleet.ledger, document.stream, fleet.now())
     return PreparedStop(
         deployment=deployment,
         running=running,
+        in_use=in_use,
+        newest=newest.version,
         document=document,
         stored=stored,
         other_stops=orders,
         is_stop=is_stop,
         is_lapsed=bool(lapsed) or not is_verified,
-        workloads=frozenset(selected).intersection(
+        workloads=frozenset(selected | names).intersection(
             stopped_sites.stoppable_workloads(deployment, site)
         ),
         warnings=tuple(warnings),
     )
 
 
-def _held_revision(fleet: Fleet, newest: Deployment, site: str) -> Deployment | None:
-    number = site_stops.fetch_holds(fleet.snapshot, newest.name).get(site)
-    return old_revisions.fetch_unverified_revision(fleet, newest.name, number) if number else None
+def _revisions_in_use(
+    fleet: Fleet, newest: Deployment, effective: Deployment, site: str
+) -> list[Deployment]:
+    """Return the revisions that a site, or any site, runs or may get without a further command.
+
+    That of the site's hold comes first, and otherwise the newest.
+    """
+    holds = site_stops.fetch_holds(fleet.snapshot, newest.name)
+    rows = covered_replicas(fleet.snapshot.replicas(newest.name), site)
+    numbers = {number for row in rows for number in (row.revision, row.wanted)}
+    numbers.update(number for held, number in holds.items() if site in {held, ALL_SITES})
+    if site not in holds:
+        numbers.add(effective.version)
+        if _may_roll_back(fleet, newest):
+            numbers.add(newest.fallback)
+    ordered = sorted(numbers - {0}, key=lambda number: (number != holds.get(site), -number))
+    revisions = (old_revisions.fetch_for_comparison(fleet, newest, each) for each in ordered)
+    return list(filter(None, revisions))
+
+
+def _may_roll_back(fleet: Fleet, newest: Deployment) -> bool:
+    """Return whether a revision may still fail. A late site tests it after the rollout."""
+    if not newest.fallback:
+        return False
+    rollout = fleet.hub.get_rollout_with_encrypted_logs(newest.name)
+    if rollout is None or rollout.phase != "done":
+        return True
+    return any(each.node and not (each.proved or each.unverified) for each in rollout.units)
+
+
+def _covered_names(
+    in_use: Sequence[Deployment], name: str, site: str, problem: str, *, is_stop: bool
+) -> set[str]:
+    """Return all names of a workload; raise if a stop could leave it running under one of them."""
+    doubts = stopped_sites.find_all_names(in_use, name, site)
+    if is_stop and doubts[name]:
+        raise ConfigError(f"{problem}: {doubts[name]}; without --site, it stops everywhere")
+    if is_stop and (doubt := next(filter(None, doubts.values()), "")):
+        advice = f"`edgectl stop {in_use[0].name}` stops every workload at all sites"
+        raise ConfigError(f"{problem}: {doubt}; {advice}")
+    return {name, *(each for each, doubt in doubts.items() if not doubt)}
 
 
 def _running_revisions(fleet: Fleet, newest: Deployment) -> tuple[Deployment, ...]:
@@ -214,41 +266,6 @@ def _stop_warnings(newest: Deployment, stop: SiteStop, devices: list[NodeRow]) -
         yield f"{stop.site} is the canary of deploy keys, whose releases may stall; {advice}"
 
 
-def _other_layout_warnings(
-    fleet: Fleet, revisions: Sequence[Deployment], stop: SiteStop, name: str
-) -> Iterator[str]:
-    """Warn of the sites that may run the stopped workload under another name, now or later.
-
-    ``revisions`` are those in use, beginning with the one in effect.
-    """
-    own = next((each for each in revisions if name in each.workloads_by_name), None)
-    if own is None:
-        return
-    rows = [row for row in fleet.snapshot.replicas(stop.name) if row.node and row.wanted]
-    covered = {row.site for row in rows if row.workload == name}
-    others = [
-        row
-        for row in rows
-        if stop.site in {ALL_SITES, row.site} and row.site not in covered
-        if row.workload not in own.workloads_by_name
-        if not (stop.stops(row.slot) or conditions.is_stopped(row))
-    ]
-    effective = revisions[0]
-    if workloads := join_truncated(sorted({row.workload for row in others})):
-        places = join_truncated(sorted({row.site for row in others}))
-        problem = (
-            f"site {places} runs another layout, without {name}, and keeps running {workloads}"
-        )
-        yield f"{problem}; if that is the same program, stop it too, or the whole deployment"
-    elif name not in effective.workloads_by_name:
-        added = effective.workloads_by_name.keys() - own.workloads_by_name.keys()
-        if later := join_truncated(sorted(each for each in added if not stop.includes(each))):
-            problem = (
-                f"revision {effective.version} has no {name}, and starts {later} where it arrives"
-            )
-            yield f"{problem}; if that is the same program, stop it too, or the whole deployment"
-
-
 def _start_warnings(inactive: list[str]) -> Iterator[str]:
     if inactive:
         yield f"{join_truncated(inactive)} stays stopped at all sites until a start without --site"
@@ -299,15 +316,16 @@ def _wait_for_start(
     if signed := _stored_document(fleet, prepared):
         timeout = watch.wait_for_receipt(fleet.hub, signed, prepared.workloads, timeout)
     if prepared.count:
-        removed = SurplusRemoved(
+        reached = CountReached(
             deployment=deployment,
             site=order.site,
             stop=order,
             workloads=prepared.workloads,
             count=prepared.count,
             counts=order.counts,
+            newest=prepared.newest,
         )
-        _wait(fleet, prepared, removed, timeout)
+        _wait(fleet, prepared, reached, timeout)
     rolled_back = (e for e in before.replicas if conditions.find(e, conditions.ROLLED_BACK))
     started = SiteStarted(
         deployment=deployment,
@@ -316,6 +334,7 @@ def _wait_for_start(
         workloads=prepared.workloads,
         verb=f"scaled to {prepared.count}" if prepared.count else "started",
         counts=order.counts if prepared.count else None,
+        newest=prepared.newest,
         other_stops=prepared.other_stops,
         allow_unplaced=allow_unplaced,
         known_failures={each.slot for each in before.failures},

@@ -147,7 +147,10 @@ def _explicit(timeout: float) -> float | None:
 
 def _stop(fleet: Fleet, request: StopRequest, site: str) -> Status:
     prepared = stops.prepare(fleet, request.target, site, is_stop=True)
-    if site == ALL_SITES and stops.find_outdated(fleet, prepared.deployment):
+    if site == ALL_SITES and (outdated := stops.find_outdated(fleet, prepared.deployment)):
+        if "/" in request.target and len(prepared.workloads) > 1:
+            cause = f"its rename is unfinished, and Tutti on {outdated} is too old for that"
+            request.refuse(f"{cause}; stop it at each site with --site")
         return stop_revisions.sign_revision(fleet, request)  # UNTIL 0.8.0: for release 0.6.0
     _confirm(prepared, "Stop", is_yes=request.is_yes)
     status = stops.submit(fleet, prepared, request.timeout, allow_unplaced=True)
@@ -188,7 +191,9 @@ def _submit_start(fleet: Fleet, prepared: PreparedStop, request: StopRequest) ->
     status = stop_revisions.sign_revision(fleet, request)
     if not prepared.is_new:
         return status
-    signed = replace(prepared, stored=prepared.document, is_lapsed=False, prerequisites=())
+    signed = replace(
+        prepared, stored=prepared.document, is_lapsed=False, prerequisites=(), newest=status.version
+    )
     return stops.submit(fleet, signed, request.timeout, allow_unplaced=request.allow_unplaced)
 
 

@@ -207,3 +207,10 @@ def fetch_unverified_revision(fleet: Fleet, name: str, number: int) -> Deploymen
     rows = [row for row in fleet.hub.revisions(name) if row.version == number]
     signed = fetch_signed_revisions(fleet, name, rows)
     return next((each for each, _ in signed if isinstance(each, Deployment)), None)
+
+
+def fetch_for_comparison(fleet: Fleet, newest: Deployment, number: int) -> Deployment | None:
+    """Like `fetch_unverified_revision`, but ``number`` may be that of the newest revision."""
+    if number == newest.version:
+        return newest
+    return fetch_unverified_revision(fleet, newest.name, number)

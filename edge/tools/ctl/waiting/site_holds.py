@@ -107,7 +107,7 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
             return False
         if conditions.is_stopped(row):
             return True
-        return not is_being_replaced(row) and (
+        return not _is_being_replaced(row) and (
             row.healthy or (row.slot, revision) in self.unchanged
         )
 
@@ -125,7 +125,13 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
         return f"{action} of {self.order.name} at site {self.order.site}"
 
 
-def is_being_replaced(row: ReplicaRow) -> bool:
+def is_changing(row: ReplicaRow) -> bool:
+    """Return whether a replica is being replaced, or is starting and has yet to become healthy."""
+    is_starting = row.state in {"pulling", "starting"} and not row.restarts
+    return is_starting or _is_being_replaced(row)
+
+
+def _is_being_replaced(row: ReplicaRow) -> bool:
     """Return whether a replica's old container still runs, whatever revision it reports."""
     return row.old_running or row.state == "stopping"
 

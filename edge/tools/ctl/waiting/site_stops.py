@@ -1,5 +1,6 @@
 """The rules for the success of `edgectl stop`, `start` and `scale`."""
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace
@@ -11,6 +12,7 @@ from edge.documents.operator_signed import ALL_SITES, is_stopped_at
 from edge.model import conditions
 from edge.names import matches_site, parts_of, site_and_number
 from edge.runs import dependencies
+from edge.status.rollout_status import describe_switches
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.ctl.rollout import all_at_once, drain_status
@@ -37,13 +39,17 @@ class OrderStep(RevisionStep, kw_only=True):
     """The site's newest order, which may be that of a later command."""
     counts: Mapping[str, int] | None = None
     """The counts of the order that `edgectl scale` has signed; None for another command."""
+    newest: int = 0
+    """The number of the newest revision when `edgectl scale` began."""
 
-    def _check_counts(self) -> Progress | None:
+    def _check_counts(self, status: Status) -> Progress | None:
         """Return the final result if a later command has replaced the counts of `edgectl scale`."""
         if self.counts is None:
             return None
         if self.stop.until:
             return self._superseded_by(self.stop.until)
+        if status.version > self.newest and self.counts.keys().isdisjoint(self.workloads):
+            return self._superseded_by(status.version)  # the count was that of the old manifest
         if any(self.stop.counts.get(each) != self.counts.get(each) for each in self.workloads):
             return self._superseded(f"{self._target} was scaled")
         return None
@@ -170,19 +176,35 @@ class OrderEnded(RevisionStep, kw_only=True):
         return _still_waiting(pending) if pending else Progress("done")
 
 
-class SurplusRemoved(OrderStep, kw_only=True):
-    """Waits until no device runs more replicas of a workload than `edgectl scale` has set."""
+class CountReached(OrderStep, kw_only=True):
+    """Waits until a workload has as many replicas as `edgectl scale` has set, healthy or not."""
 
     count: int
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
-        if superseded := self._check_counts():
+        if superseded := self._check_counts(rows.status):
             return superseded
-        own = (row for row in rows.status.replicas if row.workload in self.workloads)
+        own = [row for row in rows.status.replicas if row.workload in self.workloads]
         surplus = [row for row in own if _replica_number(row.slot) > self.count]
         if not drain_status.is_fully_deleted(surplus):
             return Progress("running", lines=drain_status.format_replicas(surplus))
+        if lines := self._describe_missing(rows.status, own):
+            return Progress("running", lines=[*lines, *describe_switches(rows.status.switches)])
         return self._end(surplus, "stopped") if surplus else Progress("done")
+
+    def _describe_missing(self, status: Status, replicas: Iterable[ReplicaRow]) -> list[str]:
+        """Describe where the hub has created too few replicas. Unschedulable ones count."""
+        unplaced = [each for each in status.unplaced if each.workload in self.workloads]
+        if not all(each.slot for each in unplaced):
+            return []  # no device matches, which `SiteStarted` reports
+        slots = {row.slot for row in replicas if row.wanted or not row.node}
+        slots.update(each.slot for each in unplaced)
+        counts = Counter(site_and_number(slot)[0] for slot in slots) or {ALL_SITES: 0}
+        return [
+            f"{self._target} has {count} of {self.count} replicas{sites.describe_place(site)}"
+            for site, count in sorted(counts.items())
+            if count < self.count
+        ]
 
     @property
     def subject(self) -> str:
@@ -212,7 +234,7 @@ class SiteStarted(OrderStep, kw_only=True):
             return self._superseded(f"{self.deployment.name} was deleted")
         if stopped := sorted(filter(self.stop.includes, self.workloads)):
             return self._superseded(f"{join_truncated(stopped)} was stopped")
-        return self._check_counts() or self._check_replicas(rows)
+        return self._check_counts(rows.status) or self._check_replicas(rows)
 
     def _check_replicas(self, rows: DeploymentRows) -> Progress:
         replicas = [

@@ -24,7 +24,7 @@ from edge.tools.ctl.apply import export
 from edge.tools.ctl.deploy import pipeline, submission
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.tools.ctl.deploy.revisions import overrides
+from edge.tools.ctl.deploy.revisions import overrides, stopped_sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.remote import targets
 from edge.util.text_utils import join_truncated
@@ -52,9 +52,10 @@ def prepare(fleet: Fleet, request: ScaleRequest) -> PreparedStop:
     if outdated := stops.find_outdated(fleet, prepared.deployment):
         advice = "upgrade first, or write the number in the manifest and deploy that"
         request.refuse(f"Tutti on {outdated} is too old, or its upgrade is on trial; {advice}")
-    order = _with_count(prepared.document, workload, request.count, prepared.running)
+    order = _with_count(prepared.document, workload, request.count, prepared.in_use)
     scaled = with_ordered_counts(base, order)
     _check_count(base, scaled, request)
+    _check_sites(fleet, prepared, workload, request)
     draft = _plan(fleet, scaled, request)
     current = with_ordered_counts(base, prepared.document).workloads_by_name[workload.name]
     _check_single_writer(fleet, current, draft, request)
@@ -76,6 +77,7 @@ def prepare(fleet: Fleet, request: ScaleRequest) -> PreparedStop:
     return replace(
         prepared,
         document=order,
+        workloads=frozenset({workload.name}),
         count=request.count,
         prerequisites=(*draft.secret_changes.documents, *draft.voters),
         warnings=(*prepared.warnings, *draft.plan.unplaced, *warnings),
@@ -147,6 +149,33 @@ def _check_count(base: Deployment, scaled: Deployment, request: ScaleRequest) ->
         request.refuse(f"{dependent} needs {needed}; {advice}")
     if (problem := _manifest_problem(after)) and not _manifest_problem(base):
         request.refuse(problem)
+
+
+def _check_sites(
+    fleet: Fleet, prepared: PreparedStop, workload: Workload, request: ScaleRequest
+) -> None:
+    """Raise if the count cannot take effect, because sites run the workload in another layout.
+
+    Numbered replicas need only one site that has the layout.
+    """
+    base = prepared.running[0]
+    order = _with_count(prepared.document, workload, request.count, ())
+    unfit = set()
+    for revision in map(overrides.as_started, prepared.in_use):
+        own = with_ordered_counts(revision, order).workloads_by_name.get(workload.name)
+        if own is None:
+            is_fit = not stopped_sites.find_other_names(base, workload.name, revision)
+        else:
+            is_fit = own.every == workload.every and _count(own) == request.count
+        if not is_fit:
+            unfit.add(revision.version)
+    rows = [row for row in fleet.snapshot.replicas(base.name) if row.wanted]
+    behind = {row.site for row in rows if row.wanted in unfit}
+    available = {each.site for each in fleet.snapshot.nodes() if each.state != "revoked"} - behind
+    if behind and (workload.every or not available):
+        problem = f"site {join_truncated(sorted(behind))} runs {workload.name} in another layout"
+        advice = f"first end the hold or the wait that `edgectl rollout status {base.name}` shows"
+        request.refuse(f"{problem}, to which the count does not apply; {advice}")
 
 
 def _plan(fleet: Fleet, scaled: Deployment, request: ScaleRequest) -> PreparedDeploy:

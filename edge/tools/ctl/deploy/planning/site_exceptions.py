@@ -136,10 +136,8 @@ def _can_test(revision: Deployment, name: str, site: str, stops: Mapping[str, Si
 def check_stops(stops: Iterable[SiteStop], before: Deployment | None, after: Deployment) -> None:
     """Raise if a new revision conflicts with an `edgectl stop` that stays in force."""
     for stop in (each for each in stops if not each.held_at):
-        if problem := stopped_sites.revision_problem(before or after, after, stop):
-            option = "" if stop.site == ALL_SITES else f" --site {stop.site}"
-            advice = f"run `edgectl start {after.name}{option}` first"
-            raise ConfigError(f"cannot deploy {after.name}: {problem}; {advice}")
+        if conflict := stopped_sites.describe_conflict(before or after, after, stop):
+            raise ConfigError(f"cannot deploy {after.name}: {conflict}")
 
 
 def stop_documents(

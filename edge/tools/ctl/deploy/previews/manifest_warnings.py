@@ -57,7 +57,6 @@ def _warnings(
     yield from (each.text for each in notices if each.kind == "plan-warning")
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
     yield from _ended_override_warnings(fleet, draft)
-    yield from _renamed_stop_warnings(fleet, draft)
     yield from _unasked_busy_probes(draft)
     against_running = replace(draft.impact_input, before=draft.running)
     yield from typos.find_likely_typos(against_running)
@@ -119,25 +118,17 @@ def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> Depl
 
 def _ended_override_warnings(fleet: Fleet, draft: PreparedDeploy) -> Iterator[str]:
     """Yield a warning for each `edgectl stop` and `scale` that the deploy ends."""
-    if not (draft.ending_order and draft.before):
+    old = draft.running
+    if not (draft.ending_order and old):
         return
-    order = fleet.ledger.fleet_order(draft.before.name)
+    order = fleet.ledger.fleet_order(old.name)
     new = draft.deployment.workloads_by_name
-    for name, override in stopped_sites.describe_overrides(order, draft.before).items():
+    for name, override in stopped_sites.describe_overrides(order, old).items():
         if name in new:
             restored = overrides.describe_replicas(new[name])
             yield f"{name} {override}; deploying restores the file's value ({restored})"
-
-
-def _renamed_stop_warnings(fleet: Fleet, draft: PreparedDeploy) -> Iterator[str]:
-    """Warn if the deploy may start a stopped workload under a new name."""
-    new = draft.deployment
-    order = fleet.ledger.fleet_order(new.name) if draft.ending_order else None
-    warnings = set()
-    for old in filter(None, (draft.before, draft.running)):
-        stopped = set(overrides.stopped_workloads(old, order))
-        warnings.add(stopped_sites.describe_renamed_stop(old, new, stopped, set(), "deploying"))
-    yield from sorted(filter(None, warnings))
+        elif added := join_truncated(stopped_sites.find_other_names(old, name, draft.deployment)):
+            yield f"{name} {override}; deploying ends that, and starts {added}"
 
 
 def _unasked_busy_probes(draft: PreparedDeploy) -> Iterator[str]:

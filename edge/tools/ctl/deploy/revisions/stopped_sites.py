@@ -1,12 +1,13 @@
 """Which workloads `edgectl stop` and `start` leave stopped, at one site or at all."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from edge.documents import Deployment, SiteStop
 from edge.documents.operator_signed import ALL_SITES, ALL_WORKLOADS
 from edge.errors import ConfigError
 from edge.model import Workload
 from edge.names import matches_site
+from edge.placement import volumes
 from edge.placement.slot_kinds import is_active
 from edge.runs import dependencies
 from edge.tools.ctl.deploy.revisions import overrides
@@ -27,39 +28,88 @@ def stoppable_workloads(deployment: Deployment, site: str) -> dict[str, Workload
     return site_workloads(deployment.workloads, site)
 
 
-def after_stop(
-    deployment: Deployment, site: str, before: SiteStop | None, name: str
-) -> tuple[str, ...]:
-    """Return the workloads that are stopped at a site once workload ``name`` is stopped too.
+def find_other_names(own: Deployment, name: str, other: Deployment) -> dict[str, bool]:
+    """Return the workloads of ``other`` that may be ``own``'s workload ``name`` under another name.
 
-    An empty ``name`` stops all of them. ``before`` is the site's current stop order, if any. Raises
-    `ConfigError` if the workload does not belong to the site, or a running one needs it.
+    The value is True if that is certain: the workload is the only candidate, ``own`` lacks it, and
+    it has the same data or the same program.
+    """
+    old = own.workloads_by_name
+    workload = old[name]
+    kept = other.workloads_by_name.get(name)
+    added = [each for each in other.workloads if each.name not in old and not kept]
+    moved = _data(workload) - _data(kept)
+    alike = [e for e in other.workloads if moved & (_data(e) - _data(old.get(e.name)))]
+    alike = alike or [each for each in added if _program(each) == _program(workload)]
+    return {each.name: alike == [each] and each in added for each in alike or added}
+
+
+def _data(workload: Workload | None) -> frozenset[str]:
+    return volumes.written_data_sources(workload) if workload else frozenset()
+
+
+def _program(workload: Workload) -> tuple[object, ...]:
+    return workload.image.reference, workload.entrypoint, workload.command
+
+
+def find_all_names(revisions: Sequence[Deployment], name: str, site: str) -> dict[str, str]:
+    """Return the names that a workload may have in any of ``revisions``.
+
+    The value says why a stop at ``site`` cannot cover that name, or is "".
+    """
+    names = {name: ""}
+    for own in (each for each in revisions if name in each.workloads_by_name):
+        for other in revisions:
+            for candidate, is_certain in find_other_names(own, name, other).items():
+                doubt = f"{candidate} of revision {other.version} may be {name} under another name"
+                names[candidate] = names.get(candidate) or ("" if is_certain else doubt)
+    for revision in revisions if site != ALL_SITES else ():
+        for numbered in sorted(_numbered(revision) & names.keys()):
+            cause = f"{numbered} has no `every` in revision {revision.version}"
+            names[numbered] = f"{cause}, so it belongs to no site"
+    return names
+
+
+def _numbered(revision: Deployment) -> set[str]:
+    return {each.name for each in revision.workloads if each.replicas and not each.every}
+
+
+def after_stop(
+    deployment: Deployment, site: str, before: SiteStop | None, names: Collection[str]
+) -> tuple[str, ...]:
+    """Return the workloads that are stopped at a site once the workloads ``names`` are too.
+
+    No ``names`` stop all of them. ``before`` is the site's current stop order, if any. Raises
+    `ConfigError` if a workload does not belong to the site, or a running one needs it.
     """
     local = stoppable_workloads(deployment, site)
-    if not local or (name and name not in local):
+    if not local or (names and local.keys().isdisjoint(names)):
         why = f"only workloads with `every` belong to a site, and `sites` must include {site}"
         raise ConfigError(f"{why}; without --site, it stops everywhere")
-    stopped = before.workloads if before else ()
-    if not name or ALL_WORKLOADS in stopped:
+    stopped = {*names, *(before.workloads if before else ())}
+    if not names or ALL_WORKLOADS in stopped:
         return (ALL_WORKLOADS,)
-    if dependants := _running_dependants(local, {*stopped, name}, name):
-        raise ConfigError(f"{dependants} needs {name}; stop that first, or the whole deployment")
-    return tuple(sorted({*stopped, name}))
+    for name in names:
+        if dependants := _running_dependants(local, stopped, name):
+            advice = "stop that first, or the whole deployment"
+            raise ConfigError(f"{dependants} needs {name}; {advice}")
+    return tuple(sorted(stopped))
 
 
 def after_start(
-    deployment: Deployment, site: str, before: SiteStop | None, name: str
+    deployment: Deployment, site: str, before: SiteStop | None, names: Collection[str]
 ) -> tuple[str, ...]:
-    """Return a site's stopped workloads after starting ``name``, or all workloads if it is ""."""
-    if before is None or not name:
+    """Return a site's stopped workloads after starting ``names``, or all if there are none."""
+    if before is None or not names:
         return ()
-    if not before.includes(name):
+    if not any(map(before.includes, names)):
         return before.workloads
     local = stoppable_workloads(deployment, site)
-    stopped = {each for each in local if before.includes(each)} - {name}
-    needs = dependencies.direct_dependencies(local[name]) if name in local else ()
-    if needed := join_truncated(sorted(stopped.intersection(each.workload for each in needs))):
-        raise ConfigError(f"{name} needs {needed}; start that first, or the whole deployment")
+    stopped = set(filter(before.includes, local)).difference(names)
+    for name in filter(local.__contains__, names):
+        needs = dependencies.direct_dependencies(local[name])
+        if needed := join_truncated(sorted(stopped.intersection(each.workload for each in needs))):
+            raise ConfigError(f"{name} needs {needed}; start that first, or the whole deployment")
     return tuple(sorted(stopped))
 
 
@@ -72,49 +122,32 @@ def _running_dependants(local: Mapping[str, Workload], stopped: Collection[str],
     )
 
 
-def revision_problem(before: Deployment, after: Deployment, stop: SiteStop) -> str:
+def describe_conflict(before: Deployment, after: Deployment, stop: SiteStop) -> str:
+    """Return why a stop forbids going from one revision to another, with the remedy, or ""."""
+    option = "" if stop.site == ALL_SITES else f" --site {stop.site}"
+    problem = _revision_problem(before, after, stop)
+    return problem and f"{problem}; run `edgectl start {stop.name}{option}` first"
+
+
+def _revision_problem(before: Deployment, after: Deployment, stop: SiteStop) -> str:
     """Return why the new revision ``after`` conflicts with a stop order, or "".
 
     It conflicts if it could start a stopped workload again, as by renaming it. It also conflicts if
     a running workload would depend on a stopped one, and so wait for ever.
     """
-    old = stoppable_workloads(before, stop.site)
     new = stoppable_workloads(after, stop.site)
-    gone = {name for name in old.keys() - new.keys() if stop.includes(name)}
-    numbered = {each.name for each in after.workloads if each.replicas and not each.every}
-    may_be_renamed = bool(new.keys() - old.keys()) and ALL_WORKLOADS not in stop.workloads
     place = describe_place(stop.site)
-    if escaping := join_truncated(sorted(gone if may_be_renamed else gone & numbered)):
-        return f"{escaping} is stopped{place}, and this change could start it"
+    for name in filter(stop.includes, stoppable_workloads(before, stop.site)):
+        names = {name, *find_other_names(before, name, after)}
+        local = {each for each in names if each in new and not stop.includes(each)}
+        numbered = names.intersection(_numbered(after)).difference(new)
+        if escaping := join_truncated(sorted(local | numbered)):
+            return f"{name} is stopped{place}, and this change could start it as {escaping}"
     stopped = [name for name in new if stop.includes(name)]
     for name in stopped:
         if dependants := _running_dependants(new, stopped, name):
             return f"{dependants} needs {name}, which is stopped{place}"
     return ""
-
-
-def stopped_by(orders: Iterable[SiteStop], revision: Deployment) -> set[str]:
-    """Return the workloads that are stopped in a revision, or by any of these orders."""
-    stopped = set(overrides.stopped_workloads(revision))
-    for order in (each for each in orders if each.applies_to(revision.version)):
-        stopped.update(filter(order.includes, stoppable_workloads(revision, order.site)))
-    return stopped
-
-
-def describe_renamed_stop(
-    old: Deployment, new: Deployment, stopped: set[str], still_stopped: set[str], action: str
-) -> str:
-    """Return a warning if a stopped workload of ``old`` may start under a name of ``new``, or "".
-
-    ``still_stopped`` are the stopped workloads of ``new``. ``action`` is what replaces ``old``.
-    """
-    gone = join_truncated(sorted(stopped - new.workloads_by_name.keys()))
-    active = {each.name for each in new.workloads if is_active(each)} - still_stopped
-    added = join_truncated(sorted(active - old.workloads_by_name.keys()))
-    if not (gone and added):
-        return ""
-    effect = f"{action} starts {added}, which may be the same program under another name"
-    return f"{gone} was stopped with `edgectl stop`; {effect}"
 
 
 def describe_overrides(order: SiteStop | None, revision: Deployment) -> dict[str, str]:
