@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from edge.manifest import caches, converters
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
-from edge.model import Tmpfs, Volume
+from edge.model import Tmpfs, Volume, Workload
 from edge.secrets.secret_files import CONTAINER_SYSTEM_FOLDERS, is_seed_target
 lazy from edge.manifest import virtual_machines
 
@@ -19,6 +19,10 @@ SHM_PATH = "/dev/shm"  # noqa: S108 - a path inside a container
 SECRET_VARIABLE_PREFIX = "$"  # noqa: S105 - not a secret
 """Marks a secret's target as an environment variable instead of a file."""
 KERNEL_FOLDERS = ("/proc", "/sys", "/dev")
+RUN_FOLDERS = ("/run", "/var/run")
+"""In most images, one is a symlink to the other."""
+SECRET_PREFIXES_IN_RUN = (SECRET_VARIABLE_PREFIX, "/run/", "/var/run/")
+"""A variable's value is read from a file in /run too."""
 
 
 def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
@@ -36,6 +40,24 @@ def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
             problem = f"cannot mount over {target}: it holds the kernel's own files"
             raise place.error(f"{problem}; use another path")
     return mounts
+
+
+def check_run_folder(table: TomlTable, workload: Workload) -> None:
+    """Raise if a read-only volume hides the folder in which Podman must create mount points."""
+    secrets = workload.secrets.values()
+    users = {
+        "the init program (`init`)": workload.init,
+        "secrets": any(each.startswith(SECRET_PREFIXES_IN_RUN) for each in secrets),
+        "the socket of `telemetry`": workload.telemetry,
+        "the socket of `leader`": workload.leader,
+        "a job's output": workload.run,
+    }
+    needed = [name for name, is_used in users.items() if is_used]
+    for index, volume in enumerate(workload.volumes):
+        if needed and volume.read_only and volume.target in RUN_FOLDERS and not workload.disk:
+            problem = f"cannot mount {volume.target} read-only: it must hold {needed[0]}"
+            advice = f"mount only the folder that the program needs, such as {volume.target}/dbus"
+            raise table.place.at("volumes", index).error(f"{problem}; {advice}")
 
 
 def _parse_volume(value: object) -> Volume:

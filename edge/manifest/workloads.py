@@ -84,6 +84,7 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         content=table.content, place=table.place, name=name, deployment=deployment
     )
     template = _with_boot_disk(table, _read_fields(named))
+    mounts.check_run_folder(table, template)
     _check_secret_selectors(table, template)
     _check_secret_variables(table, template)
     _check_broker_credentials(table, template)

@@ -118,3 +118,29 @@ def test_secret_may_be_a_variable() -> None:
 )
 def test_rejects_an_invalid_or_conflicting_secret_variable(fields: str, problem: str) -> None:
     assert problem in refusal(fields).problem
+
+
+@pytest.mark.parametrize("folder", ["/run", "/var/run"])
+@pytest.mark.parametrize(
+    "fields",
+    [
+        "",
+        'init = false\nsecrets = { a = "/run/secrets/a" }',
+        'init = false\nsecrets = { a = "$TOKEN" }',
+        "init = false\nrun = {}",
+    ],
+)
+def test_rejects_a_read_only_run_folder_that_needs_mount_points(folder: str, fields: str) -> None:
+    assert f"{folder}/dbus" in refusal(f'volumes = ["/run:{folder}:ro"]\n{fields}').problem
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        'volumes = ["sockets:/run"]',
+        'volumes = ["/run/dbus:/run/dbus:ro"]',
+        'volumes = ["/run:/var/run:ro"]\ninit = false\nsecrets = { a = "/etc/app/token" }',
+    ],
+)
+def test_accepts_a_run_folder_that_podman_can_use(fields: str) -> None:
+    assert workload(fields).volumes
