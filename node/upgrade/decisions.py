@@ -118,6 +118,9 @@ def _revert_step(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -> St
     if record.target != upgrade.target or not has_switched:
         reason = "it keeps the release, because this upgrade did not install it"
         return Step(UpgradeState.UNAFFECTED, reason, is_revert=True)
+    # The refused attempt records the revert, so this state outlasts the hub's permit.
+    if record.is_revert and record.revert_problem:
+        return Step(UpgradeState.COMMITTED, record.revert_problem, is_revert=True)
     if reason := _unreadable_reason(inputs, record.schema):
         return Step(UpgradeState.BLOCKED, reason, is_revert=True)
     return _switch_step(inputs, upgrade, is_revert=True)

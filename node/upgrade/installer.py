@@ -19,6 +19,8 @@ class Installed(Struct, frozen=True, kw_only=True):
     is_on_trial: bool = False
     is_commit_final: bool = False
     """Whether the system on trial has a later Debian release, so no revert can follow a commit."""
+    revert_problem: str = ""
+    """Why the device can never go back to the other release, or ""."""
     has_failed_trial: bool = False
     """Whether the boot loader has given up on the other release."""
     capacity: int = 0

@@ -79,6 +79,8 @@ class Record(Struct, frozen=True, kw_only=True):
     deadline: float = 900.0
     schema: int = 0
     """The newest document schema of the rollback target, and the daemon's limit on trial."""
+    revert_problem: str = ""
+    """Why the device can never go back to its previous release, or ""."""
     request: str = ""
     """The ID of the last request that the updater has finished."""
     error: str = ""

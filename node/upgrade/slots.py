@@ -57,13 +57,14 @@ class SlotInstaller:
         description = msgspec.json.decode((self._root / SYSTEM_FILE.relative_to("/")).read_bytes())
         floor = files.read_small_file_or_empty(str(self._esp / "floor")).strip()
         is_on_trial = self._is_on_trial()
-        is_final = is_on_trial and self._lower_debian_reason(self._release(self._other))
+        revert_problem = self._lower_debian_reason(self._release(self._other))
         return Installed(
             system=description["system"],
             architecture=description["architecture"],
             running=self._release(self._running),
             is_on_trial=is_on_trial,
-            is_commit_final=bool(is_final),
+            is_commit_final=is_on_trial and bool(revert_problem),
+            revert_problem=revert_problem,
             has_failed_trial=self._loader.is_on_trial(self._other),
             capacity=self._capacity(),
             floor=int(floor) if floor.isdecimal() else 0,

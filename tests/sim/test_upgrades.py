@@ -6,10 +6,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from edge.errors import ConfigError
 from edge.rollout.shapes import Limit, Wave
+from edge.tools.ctl.waiting.upgrade import FleetUpgrade
+from edge.tools.sim.device.updater import SimInstaller
+from edge.upgrades import debian_releases
 from hub.upgrades import planner
 from hub.upgrades.models import UpgradeFleet
 from tests.sim import upgrade_scenarios
+from tests.sim.upgrade_invariants import UpgradeMonitor
 from tests.sim.upgrade_scenarios import UpgradeScenario, release
 
 type Distortion = Callable[[UpgradeFleet], UpgradeFleet]
@@ -96,3 +101,31 @@ def test_notices_a_broken_rule(rule: str, monkeypatch: pytest.MonkeyPatch) -> No
 def test_notices_a_rollout_that_does_not_halt(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(planner._Planner, "_find_problem", lambda _: "")  # noqa: SLF001
     assert is_noticed("halt")
+
+
+@pytest.mark.long
+def test_a_revert_ends_although_a_device_cannot_go_back(monkeypatch) -> None:
+    problem = debian_releases.downgrade_reason(13, 12)
+    real_inspect = SimInstaller.inspect
+
+    def refuse(_) -> None:
+        raise ConfigError(problem)
+
+    monkeypatch.setattr(SimInstaller, "stage_previous", refuse)
+    monkeypatch.setattr(
+        SimInstaller, "inspect", lambda self: replace(real_inspect(self), revert_problem=problem)
+    )
+    monkeypatch.setattr(UpgradeMonitor, "check_outcome", lambda _: None)  # n1 keeps the release
+    scenario = UpgradeScenario(
+        sites={"a": 1, "b": 1, "c": 1},
+        early_waves=(Wave(nodes=("n1",)), Wave(nodes=("n2",))),
+        releases=(release(defect="no-containers", on="n2"),),
+    )
+    simulation = upgrade_scenarios.play(scenario)
+    assert simulation.monitor.violations == []
+    progress = simulation.hub.state.upgrade_plan.progress
+    assert progress.phase == "reverted"
+    assert [each.state for each in progress.devices][:2] == ["committed", "failed"]
+    outcome = FleetUpgrade(target=1, is_abort=True).progress(progress, 0.0)
+    assert outcome.state == "failed"
+    assert f"n1: {problem}" in outcome.summary

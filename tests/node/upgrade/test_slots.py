@@ -219,4 +219,5 @@ def test_revert_refuses_a_lower_debian_release(card, has_release_file):
     commit_debian_13(card)
     with pytest.raises(ConfigError, match="Debian 12"):
         card.installer.stage_previous()
+    assert "Debian 12" in card.installer.inspect().revert_problem
     assert [card.boot() for _ in range(4)] == ["trixie"] * 4

@@ -164,7 +164,8 @@ def format_upgrade(row: NodeRow) -> str:
     status = row.upgrade
     if status is None or not (status.target and status.state):
         return ""
-    subject = f"{'undo of ' if status.is_revert and status.state != 'reverted' else ''}upgrade"
+    is_undoing = status.is_revert and status.state not in {"reverted", "committed"}
+    subject = "undo of upgrade" if is_undoing else "upgrade"
     reason = f": {status.reason}" if status.reason else ""
     return f"{subject} {status.target} {status.state}{reason}"
 

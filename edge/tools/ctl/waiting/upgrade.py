@@ -20,7 +20,7 @@ def failed_devices(progress: UpgradeProgress) -> list[UpgradeDeviceRow]:
         for each in progress.devices
         if each.is_stuck
         or each.state == UpgradeState.FAILED
-        or (each.is_revert and each.state == UpgradeState.BLOCKED)
+        or (each.is_revert and each.state in {UpgradeState.BLOCKED, UpgradeState.COMMITTED})
     ]
 
 
@@ -62,7 +62,8 @@ def _is_not_undone(progress: UpgradeProgress, device: UpgradeDeviceRow) -> bool:
 
 def _describe(device: UpgradeDeviceRow) -> str:
     flags = {
-        "undoing": device.is_revert and device.state != UpgradeState.REVERTED,
+        "undoing": device.is_revert and device.state not in DONE_STATES,
+        "not undone": device.is_revert and device.state == UpgradeState.COMMITTED,
         "stuck": device.is_stuck,
         "skipped": device.is_skipped,
         "offline": not device.is_online,
@@ -124,7 +125,8 @@ def _classify(progress: UpgradeProgress, target: int, *, is_abort: bool) -> Prog
         (f"{e.name}: {e.reason or 'no result'}" for e in failed), separator="; "
     )
     busy = (e for e in progress.devices if e.is_online and e.state not in DONE_STATES)
-    cannot_revert = any(e.is_revert for e in failed) and set(busy) <= {*failed_devices(progress)}
+    is_held_up = any(e.is_revert and e.state != UpgradeState.COMMITTED for e in failed)
+    cannot_revert = is_held_up and set(busy) <= {*failed_devices(progress)}
     match "halted" if progress.phase == "reverting" and cannot_revert else progress.phase:
         case "reverted" if is_abort and not failed:
             return Progress("done", f"{subject} is undone")
