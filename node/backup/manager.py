@@ -28,6 +28,8 @@ HASH_LENGTH = 16
 CLOCK_POLL_INTERVAL = 300.0
 """The longest wait, because the wall clock may be corrected meanwhile."""
 
+LOGIN_PROBLEMS = frozenset({"denied", "unreachable", "wrong-password"})
+
 
 class _Delay(Struct, frozen=True, kw_only=True):
     """The time ``until`` which a unit's first backup, or the retry of a failed one, must wait.
@@ -38,6 +40,8 @@ class _Delay(Struct, frozen=True, kw_only=True):
     settings: object
     until: float
     failures: int = 0
+    is_retest: bool = False
+    """Whether the settings have changed since the last attempt failed."""
 
 
 class BackupManager(OptionalService):
@@ -125,8 +129,11 @@ class BackupManager(OptionalService):
             wait = timing.seconds_until_scheduled(target.backup, source, state.uploaded_at, now)
             return min(wait, CLOCK_POLL_INTERVAL)
         if delay is None:
-            until = self._clock() + timing.first_delay(target.backup, source)
-            delay = _Delay(settings=self._settings(target), until=until)
+            # Changed settings may have corrected an error, so they are tested at once.
+            is_retest = state.problem is not None and target.slot in self._delays
+            spread = 0.0 if is_retest else timing.first_delay(target.backup, source)
+            until = self._clock() + spread
+            delay = _Delay(settings=self._settings(target), until=until, is_retest=is_retest)
             self._delays[target.slot] = delay
         return min(max(0.0, delay.until - self._clock()), CLOCK_POLL_INTERVAL)
 
@@ -144,6 +151,7 @@ class BackupManager(OptionalService):
         taken_at = float(int(self._agent.device.earliest_time()))  # restic takes whole seconds
         try:
             async with self._open(target) as repository:
+                await self._retest_login(target, repository)
                 self._unmaintained[target.slot] = await repository.upload(copy, taken_at)
         except BackupError as error:
             self._fail_upload(target, error, settings)
@@ -151,6 +159,14 @@ class BackupManager(OptionalService):
         self._store.record_access(target, access)
         self._delays.pop(target.slot, None)
         return True
+
+    async def _retest_login(self, target: BackupTarget, repository: UnitRepository) -> None:
+        """End a login error as soon as new credentials work, because an upload can take hours."""
+        delay = self._current_delay(target)
+        problem = self._store.get(target).problem
+        if delay and delay.is_retest and problem and problem.code in LOGIN_PROBLEMS:
+            await repository.check_access()
+            self._update(target, problem=None)
 
     async def check_repository(self, target: BackupTarget) -> str:
         """Open or create the repository as an upload would; return the problem, or ""."""

@@ -9,10 +9,12 @@ from edge.tools.ctl.commands.shared import backups
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.sim import network
 from edge.tools.sim.device import restic
+from node.backup.failures import BackupError
 from node.backup.state import BackupTarget
 from node.replication.engine import jobs
 from node.replication.runtime.point_monitor import CHECK_INTERVAL, PointMonitor
 from tests.sim.backup_sites import backed_up_site
+from tests.sim.sites import output_of
 from tests.sim.unattended.shops import DATABASE, WEB
 
 pytestmark = pytest.mark.long
@@ -261,3 +263,21 @@ def test_a_new_secret_is_used_without_waiting_for_the_schedule(is_off):
         site.wait_until(lambda: len(site.snapshots()) == 2, seconds=150)
         site.wait(150)
         assert len(site.snapshots()) == 2
+
+
+def test_a_corrected_login_ends_the_error_before_a_slow_upload_does(monkeypatch):
+    async def refuse(_):
+        raise BackupError("denied", "unexpected HTTP response (401)")
+
+    monkeypatch.setattr(restic, "TRANSFER_SECONDS", (600.0, 600.0))
+    with backed_up_site(has_backup=False) as site:
+        with monkeypatch.context() as wrong_login:
+            wrong_login.setattr(restic.SimRestic, "read_id", refuse)
+            site.deploy(1)
+            site.wait(600)
+        assert "401" in output_of(site.simulation, "status")
+        Path("key").write_text("corrected")
+        site.operator.require("secret set shop/key --from-file key --yes")
+        site.wait(15)
+        assert "401" not in output_of(site.simulation, "status")
+        assert site.backup_server.transfers == [("upload", "n1")]
