@@ -16,7 +16,7 @@ from edge.trust import Ledger
 from tests.sim import commands
 from tests.sim.combined import edgectl
 from tests.sim.combined.manifests import Table
-from tests.sim.commands import deploy, run
+from tests.sim.commands import deploy, run, write
 from tests.sim.inspection_lines import finish
 from tests.sim.sites import (
     QUICK,
@@ -27,6 +27,7 @@ from tests.sim.sites import (
     label,
     newest,
     on,
+    output_of,
     phase,
     sites,
     starts_at,
@@ -303,3 +304,18 @@ def test_secret_set_now_with_the_waiting_value_restarts_only_the_waiting_replica
     assert [starts_at(world, site) for site in "ab"] == [2, 2]
     (effect,) = (line for line in output.splitlines() if "restarting" in line)
     assert ("web~a" in effect, "web~b" in effect, "--now" in effect) == (False, True, False)
+
+
+@long
+@three_sites
+@pytest.mark.parametrize("is_waiting", [False, True])
+def test_the_plan_of_deploy_now_has_the_replicas_and_no_window(world, is_waiting) -> None:
+    close_window_after_two_builds(world)
+    write({"web": app(3)}, rollout=WEEKLY)
+    if is_waiting:
+        submit(world, {"web": app(3)}, rollout=WEEKLY)
+    output = output_of(world, "deploy shop.toml --now --yes -o wide --timeout 60s")
+    plan = output.partition("revision 3 ignores")[0]
+    assert "starts only in" not in plan
+    assert re.findall(r"wave \d \(.*\): (n\d)", plan) == ["n1", "n2", "n3"]
+    assert builds(world) == everywhere(3)

@@ -7,12 +7,11 @@ from msgspec.structs import replace
 
 from edge.documents import Control, Deployment
 from edge.errors import EdgeError
-from edge.rollout.shapes import WHOLE, Wave
 from edge.status.rollout_status import ROLLBACK_PHASES
 from edge.tools.ctl.deploy import pipeline, submission
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.deploy.planning import planner
-from edge.tools.ctl.deploy.previews import builder, impact, switch_plan
+from edge.tools.ctl.deploy.previews import builder
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.tools.ctl.deploy.previews.separations import refusal
 from edge.tools.ctl.deploy.revisions import overrides, undo
@@ -24,8 +23,6 @@ from edge.tools.ctl.rollout.control import RolloutAction
 from edge.tools.ctl.waiting import watch
 from edge.tools.ctl.waiting.deploy import ScaleDown, deploy_steps
 from edge.util.text_utils import join_truncated
-
-EVERY_DEVICE = Wave(share=WHOLE)
 
 
 class PreparedControl(Struct, frozen=True, kw_only=True):
@@ -128,13 +125,14 @@ def prepare_undo(
         is_forced=number == newest.version,
         leaves_data=leaves_data,
         is_now=is_now,
+        skips_waves=is_now,
     )
     draft = pipeline.prepare_deploy(fleet, content)
     if is_now:
         emergencies.require_support(fleet, draft.deployment, (e.node for e in draft.plan.changes))
         if to is None:
             _refuse_forced_updates(fleet, draft, number)
-        draft = _with_emergency_plan(draft)
+        draft = emergencies.adjust_plan(draft, is_undo=True)
     else:
         submission.check_can_wait_while_busy(draft)
     fleet.ui.print_message(f"{name}: {undo.describe_undo(newest, draft.deployment, number)}")
@@ -143,27 +141,6 @@ def prepare_undo(
     warnings = (*undo.override_warnings(newest, workloads), *dropped, *sealed, *draft.plan.warnings)
     submission.check_schedulable(draft, allow_unplaced=False)
     plan = replace(draft.plan, warnings=warnings)
-    return replace(draft, plan=plan)
-
-
-def _with_emergency_plan(draft: PreparedDeploy) -> PreparedDeploy:
-    """Return a prepared `rollout undo` with its preview adjusted for ``--now``.
-
-    The preview then shows a single wave and no update window. The revision itself is unchanged.
-    """
-    draft = replace(draft, plan=switch_plan.skip_gates(draft.plan))
-    if (rollout := draft.deployment.rollout) is None:
-        return draft
-    after = replace(draft.deployment, rollout=replace(rollout, waves=(EVERY_DEVICE,), window=None))
-    freed = impact.add_rollout_impact(draft.plan, replace(draft.impact_input, after=after))
-    plan = replace(
-        draft.plan,
-        changes=freed.changes,
-        course=freed.course,
-        losses=freed.losses,
-        overview=replace(draft.plan.overview, waves=""),
-        call_notes=(*draft.plan.call_notes, "--now ignores waves, windows and busy replicas"),
-    )
     return replace(draft, plan=plan)
 
 

@@ -7,7 +7,6 @@ import os
 from pathlib import Path
 
 import click
-lazy from msgspec.structs import replace
 
 from edge.tools.ctl import options
 from edge.tools.ctl.commands.shared import input_files
@@ -27,7 +26,7 @@ lazy from edge.tools.ctl.commands.shared import confirmation
 lazy from edge.tools.ctl.compose.selection import ComposeOptions
 lazy from edge.tools.ctl.deploy import submission
 lazy from edge.tools.ctl.deploy.loading import deployed_lookup, manifests
-lazy from edge.tools.ctl.deploy.previews import network_policy, switch_plan
+lazy from edge.tools.ctl.deploy.previews import network_policy
 lazy from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 lazy from edge.tools.ctl.fleet import countersigning
 lazy from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
@@ -141,7 +140,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
             *paths.deploy_prefetch_paths(fleet.trusted_keys.version), prefetched=prefetched
         )
         _check_deployable_alone(file, fleet.context.fleet)
-        draft = _prepare(fleet, file, compose, note, leaves_data=leaves_data)
+        draft = _prepare(fleet, file, compose, note, leaves_data=leaves_data, is_now=is_now)
         if draft.uploader and file.is_file() and file.with_name("images.lock").is_file():
             for warning in folder.bypassed_pin_warnings(file.parent, draft.deployment.workloads):
                 terminal.print_message(warning)
@@ -151,7 +150,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         if is_now:
             nodes = (each.node for each in draft.plan.changes)
             emergencies.require_support(fleet, draft.deployment, nodes)
-            draft = replace(draft, plan=switch_plan.skip_gates(draft.plan))
+            draft = emergencies.adjust_plan(draft)
         else:
             submission.check_can_wait_while_busy(draft)
         confirmation.confirm_data_location(
@@ -171,12 +170,10 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
 
 
 def _prepare(
-    fleet: Fleet, file: Path, compose: ComposeOptions, note: str, *, leaves_data: bool
+    fleet: Fleet, file: Path, compose: ComposeOptions, note: str, **flags: bool
 ) -> PreparedDeploy:
     parsed = manifests.load_manifest(file, deployed_lookup.with_lookup(fleet, compose))
-    return confirmation.prepare_with_notices(
-        fleet, parsed, compose, note=note, leaves_data=leaves_data
-    )
+    return confirmation.prepare_with_notices(fleet, parsed, compose, note=note, **flags)
 
 
 @click.command()

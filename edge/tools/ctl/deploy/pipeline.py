@@ -51,6 +51,7 @@ def prepare_from_manifest(  # noqa: PLR0913 - options of the commands
     *,
     is_dry: bool = False,
     is_temporary: bool = False,
+    is_now: bool = False,
     leaves_data: bool = False,
     note: str = "",
 ) -> PreparedDeploy:
@@ -67,6 +68,7 @@ def prepare_from_manifest(  # noqa: PLR0913 - options of the commands
         can_retry=True,
         is_as_written=options.is_as_written or is_temporary,
         is_temporary=is_temporary,
+        is_now=is_now,
         leaves_data=leaves_data,
         note=note,
         is_dry=is_dry,

@@ -105,6 +105,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Whether finished run-once jobs run again even if no program changes."""
     is_now: bool = False
     """Whether waiting replicas are freed, so that they change even without a new revision."""
+    skips_waves: bool = False
+    """Whether all devices update at once, as for `rollout undo --now`."""
     can_retry: bool = False
     """Whether to sign a new revision if an identical one failed for some replicas.
 

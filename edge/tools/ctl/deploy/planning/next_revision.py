@@ -114,7 +114,7 @@ def _skips_default_rollout(fleet: Fleet, request: DeployRequest, new: Deployment
     before = fleet.snapshot.deployment(new.name)
     if before is None or fleet.snapshot.unverified_deployment(new.name):
         return True
-    if request.is_temporary or request.is_now:
+    if request.is_temporary or request.skips_waves:
         return True
     old = before.workloads_by_name
     is_same = all(e.name in old and _runs_the_same(old[e.name], e) for e in new.workloads)
