@@ -34,6 +34,8 @@ WINDOW_HOLD = "window"
 BUSY_HOLD = "busy"
 SWITCH_HOLD = "switch"
 COPIES_HOLD = "copies"
+TURN_HOLD = "turn"
+"""A rollout has yet to add the replica. Set by the hub."""
 DELAY_HOLDS = frozenset({WINDOW_HOLD, BUSY_HOLD, COPIES_HOLD})
 """The codes of the holds with which a site delays an update for as long as it needs."""
 HELD_PROGRAM = "held-program"
@@ -295,6 +297,11 @@ def is_paused(replica: HasConditions) -> bool:
 def is_stopped(replica: HasConditions) -> bool:
     """Return whether a replica's device has confirmed its site's `edgectl stop --site`."""
     return find(replica, HOLD, STOP_HOLD) is not None
+
+
+def awaits_turn(replica: HasConditions) -> bool:
+    """Return whether a replica is new in a rollout that has not reached its device yet."""
+    return find(replica, HOLD, TURN_HOLD) is not None
 
 
 def is_leader(replica: HasConditions) -> bool:

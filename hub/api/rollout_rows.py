@@ -108,7 +108,7 @@ def _rollout_row(
     replicas: tuple[RolloutReplica, ...],
 ) -> RolloutRow:
     name = newest.name
-    step = progress.step if progress else _all_at_once_step(newest, replicas, snapshot.now)
+    step = progress.step if progress else _all_at_once_step(newest, replicas, snapshot)
     limits = newest.rollout or ALL_AT_ONCE_ROLLOUT
     control = None
     if order := snapshot.fleet.ledger.controls.get(name):
@@ -179,8 +179,24 @@ def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
     }
 
 
+def _passed_before_move(
+    newest: Deployment, replicas: Iterable[RolloutReplica], snapshot: RolloutSnapshot
+) -> set[Slot]:
+    """Return the moved replicas whose bake time on the new device is not part of the deploy.
+
+    The hub keeps no progress for a first revision. So either the last report of the previous device
+    must show a pass, or the deploy's deadline must be over.
+    """
+    moved = {each.slot for each in replicas if each.has_moved and not each.proved}
+    deadline = newest.issued_at + (newest.rollout or ALL_AT_ONCE_ROLLOUT).progress_deadline
+    if not moved or snapshot.now > deadline:
+        return moved
+    reported = (each for device in snapshot.fleet.statuses.values() for each in device.replicas)
+    return moved.intersection(e.slot for e in reported if e.proved and e.version == newest.version)
+
+
 def _all_at_once_step(
-    newest: Deployment, replicas: Iterable[RolloutReplica], now: float
+    newest: Deployment, replicas: Iterable[RolloutReplica], snapshot: RolloutSnapshot
 ) -> RolloutStep:
     """Return the progress of a deployment that updates everywhere at once.
 
@@ -188,7 +204,7 @@ def _all_at_once_step(
     """
     online = [unit for unit in replicas if unit.online and not unit.missing_need]
     bad = next((unit for unit in online if unit.bad), None)
-    times = delays.WindowTimes(rollout=newest.rollout or ALL_AT_ONCE_ROLLOUT, now=now)
+    times = delays.WindowTimes(rollout=newest.rollout or ALL_AT_ONCE_ROLLOUT, now=snapshot.now)
     waiting = {
         unit.slot: delays.reported_delay(unit, times)
         for unit in online
@@ -197,6 +213,7 @@ def _all_at_once_step(
     phase: Phase = "rolling"
     if online and not newest.fallback:
         pending = {e.slot for e in online if not (e.proved or e.unverified == UNVERIFIED_STOPPED)}
+        pending -= _passed_before_move(newest, online, snapshot)
         if bad or not pending:
             phase = "failed" if bad else "done"
         elif pending <= waiting.keys():

@@ -74,6 +74,8 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
     """The replica's state and health in the last status report."""
     reported_at: float = 0.0
     """When the replica's reported state or health last changed (Unix time)."""
+    is_adopted: bool = False
+    """Whether the container started before this daemon, and has yet to get its first verdict."""
 
     @property
     def has_run(self) -> bool:
@@ -145,7 +147,8 @@ def record_running_container(
     record: RestartRecord, container: Container, now: float
 ) -> RestartRecord:
     """Return the restart history for a container that was already running when first seen."""
-    return replace(record, process_key=container.process_key, since=now - MIN_UPTIME)
+    since = now - MIN_UPTIME
+    return replace(record, process_key=container.process_key, since=since, is_adopted=True)
 
 
 def record_start(record: RestartRecord, now: float) -> RestartRecord:

@@ -319,6 +319,7 @@ def _deployment(
             return Item(name=name, state=state, ok=False, detail=problem.summary)
     stopped = {row.slot for row in replicas if row.wanted and conditions.is_stopped(row)}
     wanted = {row.slot for row in replicas if row.wanted or not row.node} - stopped
+    wanted -= {row.slot for row in replicas if conditions.awaits_turn(row)}
     is_idle = stopped and not (wanted or problems) and ALL_SITES in rows.ledger.stops.get(name, {})
     if is_idle or (signed and is_stopped(signed)):
         return Item(name=name, state="stopped", ok=True)

@@ -127,7 +127,10 @@ class Update(RevisionStep, kw_only=True):
         """
         if problem := outcome.stuck_replicas_problem(view):
             return Progress("failed", problem)
-        passed = f"{sum(each.proved for each in view.units)}/{len(view.units)} replicas"
+        unchanged = {e.slot for e in status.replicas if conditions.find(e, conditions.UNCHANGED)}
+        changed = [each for each in view.units if each.slot not in unchanged]
+        noun = "changed replicas" if unchanged else "replicas"
+        passed = f"{sum(each.proved for each in changed)}/{len(changed)} {noun}"
         summary = f"{view.name}: revision {view.version} deployed to {passed}; the others follow"
         notices = [f"  {line}" for line in rollout_text.format_delays(view)]
         notices += _held_site_notices(status)
