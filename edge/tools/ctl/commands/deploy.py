@@ -20,19 +20,19 @@ from edge.tools.ctl.options import (
     yes_option,
 )
 from edge.tools.ctl.output import terminal
+from edge.tools.ctl.rollout import drain_status, emergencies
 lazy from edge.tools.ctl.apply import folder
 lazy from edge.tools.ctl.commands.autodeploy import session
 lazy from edge.tools.ctl.commands.shared import confirmation
 lazy from edge.tools.ctl.compose.selection import ComposeOptions
 lazy from edge.tools.ctl.deploy import submission
 lazy from edge.tools.ctl.deploy.loading import deployed_lookup, manifests
-lazy from edge.tools.ctl.deploy.previews import network_policy
+lazy from edge.tools.ctl.deploy.previews import emergency_plan, network_policy
 lazy from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 lazy from edge.tools.ctl.fleet import countersigning
 lazy from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 lazy from edge.tools.ctl.output import tables
 lazy from edge.tools.ctl.output.exits import not_found
-lazy from edge.tools.ctl.rollout import drain_status, emergencies
 lazy from edge.tools.ctl.waiting import watch
 
 
@@ -150,7 +150,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         if is_now:
             nodes = (each.node for each in draft.plan.changes)
             emergencies.require_support(fleet, draft.deployment, nodes)
-            draft = emergencies.adjust_plan(draft)
+            draft = emergency_plan.adjust_plan(draft)
         else:
             submission.check_can_wait_while_busy(draft)
         confirmation.confirm_data_location(

@@ -12,9 +12,6 @@ from edge.documents import Control, Deployment, schemas
 from edge.documents.operator_signed import EMERGENCY_SECRETS_MAX, Emergency
 from edge.errors import ConfigError
 from edge.rollout import strategies
-from edge.rollout.shapes import WHOLE, Wave
-from edge.tools.ctl.deploy.previews import impact, switch_plan
-from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.tools.ctl.fleet.fleet import Fleet, check_hub_supports_documents
 from edge.tools.ctl.rollout.control import RolloutAction
 from edge.util.text_utils import join_truncated
@@ -35,29 +32,6 @@ def require_support(fleet: Fleet, revision: Deployment, planned: Iterable[str] =
     if old := join_truncated(each.name for each in devices if 0 < each.schema < required):
         advice = "upgrade it first, or deploy without `window`"
         raise ConfigError(f"cannot use `--now`: edge-node on {old} is too old for it; {advice}")
-
-
-def adjust_plan(draft: PreparedDeploy, *, is_undo: bool = False) -> PreparedDeploy:
-    """Return a prepared revision whose preview shows what happens with ``--now``.
-
-    The preview has no update window, and for an undo a single wave. The revision is unchanged.
-    """
-    draft = replace(draft, plan=switch_plan.skip_gates(draft.plan))
-    if (rollout := draft.deployment.rollout) is None:
-        return draft
-    waves = (Wave(share=WHOLE),) if is_undo else rollout.waves
-    after = replace(draft.deployment, rollout=replace(rollout, waves=waves, window=None))
-    freed = impact.add_rollout_impact(draft.plan, replace(draft.impact_input, after=after))
-    ignored = "waves, windows" if is_undo else "windows"
-    plan = replace(
-        draft.plan,
-        changes=freed.changes,
-        course=freed.course,
-        losses=freed.losses,
-        overview=replace(draft.plan.overview, waves="") if is_undo else draft.plan.overview,
-        call_notes=(*draft.plan.call_notes, f"--now ignores {ignored} and busy replicas"),
-    )
-    return replace(draft, plan=plan)
 
 
 def free_revision(fleet: Fleet, revision: Deployment, *, is_undo: bool = False) -> None:
