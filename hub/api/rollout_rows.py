@@ -181,7 +181,7 @@ def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
 
 def _passed_before_move(
     newest: Deployment, replicas: Iterable[RolloutReplica], snapshot: RolloutSnapshot
-) -> set[Slot]:
+) -> set[str]:
     """Return the moved replicas whose bake time on the new device is not part of the deploy.
 
     The hub keeps no progress for a first revision. So either the last report of the previous device
