@@ -11,7 +11,7 @@ from edge.status.rollout_status import ROLLBACK_PHASES
 from edge.tools.ctl.deploy import pipeline, submission
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.deploy.planning import planner
-from edge.tools.ctl.deploy.previews import builder, emergency_plan
+from edge.tools.ctl.deploy.previews import builder
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.tools.ctl.deploy.previews.separations import refusal
 from edge.tools.ctl.deploy.revisions import overrides, undo
@@ -132,7 +132,7 @@ def prepare_undo(
         emergencies.require_support(fleet, draft.deployment, (e.node for e in draft.plan.changes))
         if to is None:
             _refuse_forced_updates(fleet, draft, number)
-        draft = emergency_plan.adjust_plan(draft, is_undo=True)
+        draft = pipeline.with_emergency_plan(draft, is_undo=True)
     else:
         submission.check_can_wait_while_busy(draft)
     fleet.ui.print_message(f"{name}: {undo.describe_undo(newest, draft.deployment, number)}")

@@ -10,6 +10,7 @@ import click
 
 from edge.tools.ctl import options
 from edge.tools.ctl.commands.shared import input_files
+from edge.tools.ctl.deploy import pipeline
 from edge.tools.ctl.fleet import prefetch
 from edge.tools.ctl.hub import paths
 from edge.tools.ctl.options import (
@@ -27,7 +28,7 @@ lazy from edge.tools.ctl.commands.shared import confirmation
 lazy from edge.tools.ctl.compose.selection import ComposeOptions
 lazy from edge.tools.ctl.deploy import submission
 lazy from edge.tools.ctl.deploy.loading import deployed_lookup, manifests
-lazy from edge.tools.ctl.deploy.previews import emergency_plan, network_policy
+lazy from edge.tools.ctl.deploy.previews import network_policy
 lazy from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 lazy from edge.tools.ctl.fleet import countersigning
 lazy from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
@@ -150,7 +151,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         if is_now:
             nodes = (each.node for each in draft.plan.changes)
             emergencies.require_support(fleet, draft.deployment, nodes)
-            draft = emergency_plan.adjust_plan(draft)
+            draft = pipeline.with_emergency_plan(draft)
         else:
             submission.check_can_wait_while_busy(draft)
         confirmation.confirm_data_location(

@@ -12,6 +12,7 @@ from edge.documents import Node
 from edge.errors import ConfigError, ManifestError
 from edge.manifest import Manifest
 from edge.placement import volumes
+from edge.rollout.shapes import WHOLE, Wave
 from edge.tools.ctl.compose import privileges
 from edge.tools.ctl.compose.selection import NODE_LABEL, ComposeOptions
 from edge.tools.ctl.deploy.fitting import (
@@ -27,10 +28,12 @@ from edge.tools.ctl.deploy.planning import planner, secret_changes, site_excepti
 from edge.tools.ctl.deploy.planning.planner import PlannedRevision
 from edge.tools.ctl.deploy.previews import (
     builder,
+    impact,
     manifest_warnings,
     remounts,
     repeated_jobs,
     seed_plan,
+    switch_plan,
 )
 from edge.tools.ctl.deploy.previews.plan import without_compose_defaults
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
@@ -255,3 +258,26 @@ def _leader_edit_problem(fleet: Fleet, draft: PreparedDeploy) -> str:
     numbers = sorted(in_use - {0, *(each.version for each in known)})
     older = (old_revisions.fetch_unverified_revision(fleet, after.name, each) for each in numbers)
     return leader_rules.find_edit_problem([*known, *filter(None, older)], after)
+
+
+def with_emergency_plan(draft: PreparedDeploy, *, is_undo: bool = False) -> PreparedDeploy:
+    """Return a prepared revision whose preview shows what happens with ``--now``.
+
+    The preview has no update window, and for an undo a single wave. The revision is unchanged.
+    """
+    draft = replace(draft, plan=switch_plan.skip_gates(draft.plan))
+    if (rollout := draft.deployment.rollout) is None:
+        return draft
+    waves = (Wave(share=WHOLE),) if is_undo else rollout.waves
+    after = replace(draft.deployment, rollout=replace(rollout, waves=waves, window=None))
+    freed = impact.add_rollout_impact(draft.plan, replace(draft.impact_input, after=after))
+    ignored = "waves, windows" if is_undo else "windows"
+    plan = replace(
+        draft.plan,
+        changes=freed.changes,
+        course=freed.course,
+        losses=freed.losses,
+        overview=replace(draft.plan.overview, waves="") if is_undo else draft.plan.overview,
+        call_notes=(*draft.plan.call_notes, f"--now ignores {ignored} and busy replicas"),
+    )
+    return replace(draft, plan=plan)
