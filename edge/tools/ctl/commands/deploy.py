@@ -10,7 +10,6 @@ import click
 
 from edge.tools.ctl import options
 from edge.tools.ctl.commands.shared import input_files
-from edge.tools.ctl.deploy import pipeline
 from edge.tools.ctl.fleet import prefetch
 from edge.tools.ctl.hub import paths
 from edge.tools.ctl.options import (
@@ -21,12 +20,11 @@ from edge.tools.ctl.options import (
     yes_option,
 )
 from edge.tools.ctl.output import terminal
-from edge.tools.ctl.rollout import drain_status, emergencies
 lazy from edge.tools.ctl.apply import folder
 lazy from edge.tools.ctl.commands.autodeploy import session
 lazy from edge.tools.ctl.commands.shared import confirmation
 lazy from edge.tools.ctl.compose.selection import ComposeOptions
-lazy from edge.tools.ctl.deploy import submission
+lazy from edge.tools.ctl.deploy import pipeline, submission
 lazy from edge.tools.ctl.deploy.loading import deployed_lookup, manifests
 lazy from edge.tools.ctl.deploy.previews import network_policy
 lazy from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
@@ -34,6 +32,7 @@ lazy from edge.tools.ctl.fleet import countersigning
 lazy from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 lazy from edge.tools.ctl.output import tables
 lazy from edge.tools.ctl.output.exits import not_found
+lazy from edge.tools.ctl.rollout import drain_status, emergencies
 lazy from edge.tools.ctl.waiting import watch
 
 
