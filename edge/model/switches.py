@@ -14,12 +14,13 @@ SOURCES_MAX = 64
 # What a site waits for before its switch, besides `conditions.DELAY_HOLDS`.
 HELD = "held"
 NEEDED = "needed"
-"""As `OFFLINE`, but the new replicas cannot start without the device, so ``--now`` is no remedy."""
+"""As `OFFLINE`, but the new replicas cannot start without the device, so ``--now`` waits too."""
 OFFLINE = "offline"
 OUTDATED = "outdated"
 PREPARING = "preparing"
 TURN = "turn"
 UNSCHEDULABLE = "unschedulable"
+DEVICE_WAITS = frozenset({NEEDED, OFFLINE})
 # The states of a switch that has begun.
 SWITCHING = "switching"
 BLOCKED = "blocked"

@@ -58,8 +58,12 @@ def with_recovery_advice(
     ledger: Ledger,
     devices: Mapping[NodeName, DeviceStatus],
     history: RevisionHistory,
+    stalled: Container[tuple[str, str]],
 ) -> list[ReplicaRow]:
-    """Add the command that starts a replica whose current data has no online original."""
+    """Add the command that starts a replica whose current data has no online original.
+
+    ``stalled`` has each deployment and site whose layout switch waits for an offline device.
+    """
     sick = {each.name for each in devices.values() if each.sickness}
     stranded = [at for at, e in enumerate(rows) if e.wanted and _may_be_stranded(e, sick)]
     if not stranded:
@@ -85,6 +89,8 @@ def with_recovery_advice(
                 row = _without_scheduler_remedy(row)
             elif recovery and _fails_over(deployment, row, recovery):
                 recovery = replace(recovery, remedy=f"if no failover follows, {recovery.remedy}")
+            elif recovery and is_lost and (row.deployment, row.site) in stalled:
+                recovery = _with_advice_to_revoke(recovery, row.node)
             row = _with_recovery(row, recovery, nearby) if recovery else row
         rows[at] = row
     return rows
@@ -121,6 +127,14 @@ def _with_advice_to_wait(recovery: Recovery, nodes: Iterable[str]) -> Recovery:
         remedy=f"waiting for a report from {join_truncated(sorted(nodes))}",
         advice="edgectl get nodes",
     )
+
+
+def _with_advice_to_revoke(recovery: Recovery, node: str) -> Recovery:
+    """Replace a promotion, whose revision could not reach a site that waits for its switch."""
+    command = f"edgectl node revoke {node}"
+    remedy = f"the site's layout switch waits for {node}: bring it back, or switch it off"
+    loss = "which gives up the writes that only it has"
+    return replace(recovery, remedy=f"{remedy} and run `{command}`, {loss}", advice=command)
 
 
 def _without_scheduler_remedy(row: ReplicaRow) -> ReplicaRow:

@@ -12,9 +12,11 @@ from edge import placement
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.model import Workload, control_labels
+from edge.model.switches import DEVICE_WAITS
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, colocation, data_moves, volumes
 from edge.placement.left_behind import LeftBehindVolume
+from edge.status.rollout_status import REPAIR_ADVICE
 from edge.tools.ctl.deploy import pipeline
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.deploy.planning import site_stops
@@ -66,6 +68,7 @@ def prepare_reassignment(
     """
     _require_no_hold(fleet, slot, node, problem)
     progress = _fetch_progress(fleet, slot)
+    _require_no_stalled_switch(fleet, progress, node, problem)
     current = progress.effective
     if not (progress.is_rolled_back or progress.is_done):
         _require_no_rollout(fleet, progress, slot, problem)
@@ -131,6 +134,22 @@ def _require_no_hold(fleet: Fleet, slot: str, node: str, problem: str) -> None:
         why = f"that needs a new revision, but site {min(held)} is held"
         advice = f"drain the device, or run `edgectl rollout hold {name} --site {min(held)} --off`"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
+
+
+def _require_no_stalled_switch(
+    fleet: Fleet, progress: CurrentRevision, node: str, problem: str
+) -> None:
+    """Raise if no new revision reaches ``node``, because its site waits for an offline device."""
+    name = progress.newest.name
+    advice = REPAIR_ADVICE
+    if not (progress.is_done or progress.is_rolled_back):
+        advice += f"; or run `edgectl rollout abort {name}`, and repeat this command"
+    status, _ = fleet.hub.status(name)
+    sites = {row.site for row in fleet.snapshot.nodes() if row.name == node}
+    for wait in status.switches if status else ():
+        if wait.site in sites and wait.code in DEVICE_WAITS:
+            why = f"that needs a new revision, but the layout switch of site {wait.site}"
+            raise CommandExit(ExitCode.FAILURE, f"{problem}: {why} {wait.reason}; {advice}")
 
 
 def _require_no_rollout(fleet: Fleet, progress: CurrentRevision, slot: str, problem: str) -> None:
