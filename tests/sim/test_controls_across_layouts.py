@@ -126,6 +126,18 @@ def test_start_at_a_site_succeeds_during_a_paused_rename(world, site) -> None:
     assert phase(world) == "paused"
 
 
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True, ids=[""])
+def test_start_does_not_wait_for_a_replica_that_awaits_its_turn(world) -> None:
+    assert deploy(world, {"db": DB, "web": WEB}) == ExitCode.OK
+    submit(world.run_for(20), {"store": DB, "web": WEB}, rollout=SLOW)
+    assert run(world.run_for(30), "rollout pause shop") == ExitCode.OK
+    before = running(world)
+    (site,) = (slot[-1] for slot in before if slot.startswith("shop/db"))
+    for target in (f"shop --site {site}", "shop/store"):
+        assert command(world, f"stop {target}") == command(world, f"start {target}") == ExitCode.OK
+        assert running(world) == before
+
+
 def test_hold_during_a_start_waits_for_health(world) -> None:
     web = WEB | {"env": {"SIM_FAULT": "unhealthy"}}
     submit(world, {"web": web})

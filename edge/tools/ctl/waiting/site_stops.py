@@ -242,6 +242,8 @@ class SiteStarted(OrderStep, kw_only=True):
             for row in covered_replicas(rows.status.replicas, self.site)
             if row.workload in self.workloads and not self._stays_stopped(row)
         ]
+        if self.counts is None:  # a new replica may wait for a paused rollout, whatever the order
+            replicas = [row for row in replicas if not conditions.awaits_turn(row)] or replicas
         option = "" if self.site == ALL_SITES else f" --site {self.site}"
         see = f"see `edgectl ps {self.deployment.name}{option}`"
         if failures := self._new_failures(rows.status, replicas):
