@@ -64,6 +64,7 @@ from edge.tools.ctl.compose.service import (
     syntax,
 )
 from edge.tools.ctl.compose.swarm import stack
+from edge.util.notices import warning_line
 
 MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
 KEYS_WRITTEN_FIRST = ("image", "build", "replicas", "every", "failover", "require")
@@ -269,6 +270,9 @@ def _convert_services(
     notices = [*diagnostics.format_notices(tagged)]
     if len(tables) > 1 and not head["together"] and "together" not in project.extension:
         notices.append(_split_notice(project))
+    if head.get("together"):
+        explicit = _services_with(project, "failover")
+        notices += map(warning_line, replication.describe_inherited_mode(tables, explicit))
     return ConversionResult(
         content={**head, "workload": tables},
         origins=places,

@@ -4,7 +4,9 @@ Compose services do not fail over by default, because their file assumes one mac
 ``replicate``, and in a stack file, they get the manifest's default.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+
+from edge.util.text_utils import join_truncated
 
 Table = dict[str, object]
 COLOCATION_KEYS = ("every", "failover", "rejoin")
@@ -44,6 +46,21 @@ def with_default_failover(
     mode = min(modes, default="available") if is_one_unit else "available"
     changed = (set(tables) if is_one_unit else replicated) - set(explicit)
     return {name: e | {"failover": mode} if name in changed else e for name, e in tables.items()}
+
+
+def describe_inherited_mode(
+    tables: Mapping[str, Table], explicit: Collection[str]
+) -> Iterator[str]:
+    """Yield a warning if a group's data gets a weaker mode, which only another service sets."""
+    replicated = [name for name, e in tables.items() if _has_standbys(e.get("replicate", False))]
+    if not replicated or any(name in explicit for name in replicated):
+        return
+    for mode in {str(tables[name]["failover"]) for name in explicit} - {"strict"}:
+        names = join_truncated(replicated)
+        yield (
+            f"`failover: {mode}` of {join_truncated(explicit)} also applies to {names} and its"
+            f" data, because the services share a device; write `failover` in {names} too"
+        )
 
 
 def without_implied_failover(

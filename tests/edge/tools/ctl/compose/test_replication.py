@@ -4,10 +4,11 @@ import pytest
 
 from edge.errors import ManifestError
 from edge.model.replication import Replicate
+from edge.util.notices import WarningLine
 from tests.support.compose_files import converted, parse
 
 
-def project(db, web=""):
+def conversion(db, web=""):
     text = f"""\
 services:
   db:
@@ -19,7 +20,11 @@ services:
     {web}
 volumes: {{ data: }}
 """
-    return parse(converted(text))
+    return converted(text)
+
+
+def project(db, web=""):
+    return parse(conversion(db, web))
 
 
 @pytest.mark.parametrize(
@@ -65,3 +70,18 @@ def test_errors_name_the_line_of_the_compose_file(db, web, line):
     with pytest.raises(ManifestError) as caught:
         project(db, web)
     assert caught.value.line == line
+
+
+@pytest.mark.parametrize(
+    ("db", "web", "is_inherited"),
+    [
+        ("replicate: true", "x-edge: { failover: available }", True),
+        ("replicate: true", "x-edge: { failover: none }", True),
+        ("replicate: true", "", False),
+        ("replicate: true, failover: available", "x-edge: { failover: available }", False),
+        ("replicate: true, failover: strict", "x-edge: { failover: available }", False),
+    ],
+)
+def test_warns_if_data_gets_the_mode_of_another_service(db, web, is_inherited):
+    warnings = [each for each in conversion(db, web).notices if isinstance(each, WarningLine)]
+    assert any("db" in each and "web" in each for each in warnings) == is_inherited
