@@ -10,8 +10,8 @@ from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim.simulation import Simulation
 from tests.sim import commands
 from tests.sim.combined import diagnosis
-from tests.sim.commands import deploy, last_output, run
-from tests.sim.test_layout_switch_commands import DB, WEB, running
+from tests.sim.commands import CRASH, ROLLOUT, deploy, last_output, run
+from tests.sim.test_layout_switch_commands import DB, WEB, plan, running
 from tests.sim.volume_calls import volume_calls
 
 world = commands.world
@@ -67,3 +67,32 @@ def test_writes_lost_in_a_takeover_are_reported_after_a_rename(world) -> None:
     world.run_for(15)
     (after,) = tails()
     assert f"diverged-1@{owner}" in after
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True, ids=[""])
+def test_restore_is_advised_only_where_the_failed_revision_ran(world) -> None:
+    assert deploy(world, {"db": DB, "web": WEB}) == ExitCode.OK
+    with volume_calls(world.run_for(30)):
+        code = deploy(world, {"store": DB | CRASH, "web": WEB})
+    assert code == ExitCode.ROLLOUT_FAILED
+    failed = {each.slot[-1] for each in world.container_runs if "store" in each.slot}
+    advised = re.findall(r"promote shop/data@(\w+)", last_output(world))
+    assert len(failed) == 1
+    assert {world.nodes[each].spec.site for each in advised} == failed
+
+
+def test_failed_deploy_does_not_call_a_stopped_revision_healthy(world) -> None:
+    assert deploy(world, {"db": DB}, rollout=ROLLOUT) == ExitCode.OK
+    assert run(world, "stop shop --yes") == ExitCode.OK
+    assert deploy(world.run_for(20), {"db": DB | CRASH}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    assert not running(world)
+    assert "is healthy" not in last_output(world)
+    assert "edgectl start" in last_output(world).partition("may have changed it")[2]
+
+
+def test_plan_after_a_rollback_compares_with_the_running_revision(world) -> None:
+    assert deploy(world, {"db": DB}, rollout=ROLLOUT) == ExitCode.OK
+    assert deploy(world, {"store": DB | CRASH}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    parts = plan(world.run_for(20), {"store": DB}, rollout=ROLLOUT)["parts"]
+    assert {each["name"]: each["kind"] for each in parts} == {"db": "removed", "store": "added"}
+    assert not plan(world, {"db": DB}, rollout=ROLLOUT)["parts"]

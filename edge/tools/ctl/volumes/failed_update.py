@@ -9,6 +9,7 @@ from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Deployment
 from edge.model import Workload, control_labels
+from edge.model.conditions import is_stopped
 from edge.model.replication import DataStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
@@ -117,6 +118,16 @@ def at_reached_sites(rows: Iterable[ReplicaRow], rollout: RolloutRow) -> list[Re
     replicas = list(rows)
     sites = {row.site for row in replicas if row.node in reached}
     return [row for row in replicas if row.site in sites] or replicas
+
+
+def untouched_sites(rows: Iterable[ReplicaRow], failed: Deployment) -> set[str]:
+    """Return the sites at which all replicas have been healthy since before a revision was signed.
+
+    Their unchanged replicas may have its number, and so restore points from before it.
+    """
+    placed = [row for row in rows if row.node]
+    touched = {row.site for row in placed if not row.healthy or row.since >= failed.issued_at}
+    return {row.site for row in placed} - touched if touched else set()
 
 
 def reported_data(name: str, nodes: Iterable[NodeRow]) -> list[tuple[NodeRow, DataStatus]]:
@@ -269,7 +280,7 @@ def describe_health(rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow]) -
 def _describe_online_health(rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow]) -> str:
     revision = max(min(row.wanted, row.revision or row.wanted) for row in rows)
     steady = {(row.slot, row.node, row.since) for row in earlier if row.healthy}
-    if down := [row for row in rows if not row.healthy or row.revision > revision]:
+    if down := [e for e in rows if not e.healthy or e.revision > revision or is_stopped(e)]:
         states = (
             f"{e.replica} on {e.node}: {e.reason or tables.format_replica_state(e)}" for e in down
         )

@@ -193,6 +193,8 @@ def _find_points(
     reported = failed_update.reported_data(deployment.name, nodes)
     marked = [(node, data) for node, data in reported if data.marked_revision == deployment.version]
     sites = {node.site for node, _ in marked or reported}
+    untouched = failed_update.untouched_sites(fleet.hub.replicas(deployment.name), deployment)
+    sites = sites - untouched or sites
     holders = {node.name: node for node, _ in reported if node.site in sites}
     names = sorted(holders, key=lambda name: holders[name].site)
     skipped = {}

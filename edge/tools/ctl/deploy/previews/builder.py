@@ -17,7 +17,6 @@ from edge.tools.ctl.deploy.planning import site_exceptions
 from edge.tools.ctl.deploy.planning.planner import PlannedRevision
 from edge.tools.ctl.deploy.previews import (
     backup_plan,
-    brief_text,
     by_site,
     data_warnings,
     impact,
@@ -134,18 +133,19 @@ def _repeated_job_notes(planned: PlannedRevision) -> list[str]:
 
 
 def _add_running_changes(plan: DeployPlan, planned: PlannedRevision) -> DeployPlan:
-    """Note what changes for the devices if the newest revision, which the diff uses, has failed."""
+    """Compare with the running revision if no device has the newest, as after a rollback."""
     before = planned.before
     running = planned.running
     if not (before and running and plan.is_new_version) or running.version == before.version:
         return plan
     after = overrides.without_records(planned.deployment)
     parts = diff_revisions(overrides.without_records(running), after)
-    changes = brief_text.summarise_changes(parts) or "changes nothing"
-    note = f"compared with the running revision {running.version}, this {changes}"
-    if not parts and running.lets_sites_wait and any(e.kind == "changed" for e in plan.changes):
-        note += ", except at the sites that still wait for it"
-    return replace(plan, call_notes=(*plan.call_notes, note))
+    note = f"compared with the running revision {running.version}, not with {before.version}"
+    if not parts:
+        note += "; nothing changes"
+        if running.lets_sites_wait and any(each.kind == "changed" for each in plan.changes):
+            note += ", except at the sites that still wait for it"
+    return replace(plan, parts=parts, call_notes=(*plan.call_notes, note))
 
 
 def _known_notes(
