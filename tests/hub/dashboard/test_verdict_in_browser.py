@@ -1,16 +1,19 @@
 """In Chromium, the pages describe what runs, and what keeps it from running."""
 
 import re
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 from playwright.sync_api import expect
 
 from edge.model import control_labels
+from edge.tools.ctl.dashboard import console_server
 from tests.support import builders, corner_shops, rollout_hub, troubled_fleets
 from tests.support.builders import NOW, signed
 from tests.support.dashboard_server import fixture_dashboard
-from tests.support.health import hub, hub_with_workload, kill_n1
+from tests.support.fleets import received_report
+from tests.support.health import N2, hub, hub_with_workload, kill_n1
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
@@ -136,7 +139,7 @@ def test_a_stopped_deployment_is_called_stopped(look):
 
 def test_a_fork_is_red_and_names_its_site(look):
     page = look(troubled_fleets.forked(), "/")
-    item = page.locator(".attention-item")
+    item = page.locator(".attention-item", has_text="diverged").first
     assert item.locator(".badge").get_attribute("class") == "badge down"
     assert "at home" in item.inner_text()
     assert page.get_attribute(".sites a", "class") == "tint-down"
@@ -162,12 +165,9 @@ def test_the_menu_entry_rollouts_lists_all_deployments(look):
 
 
 def test_a_note_follows_its_own_revision(look):
-    documents = (troubled_fleets.revision(number, replicas=2) for number in (1, 2))
-    replicas = (builders.status("web/web.1", 1), builders.status("web/web.2", 2))
-    state = hub(*documents, replicas=replicas)
-    second = state.assignments[builders.Device("n2").id]
-    first = state.assignments[builders.Device("n1").id]
-    state.assignments[first.device] = replace(first, replicas=first.replicas + second.replicas)
+    documents = (troubled_fleets.revision(number, every="*") for number in (1, 2))
+    state = hub(*documents, replicas=(builders.status("web/web@n1", 1),))
+    state.reports[N2.id] = received_report(N2, replicas=(builders.status("web/web@n2", 2),))
     assert "revision 1 build 1, and partly revision 2" in look(state, "/").inner_text(".running")
 
 
@@ -176,3 +176,13 @@ def test_the_failover_timeline_names_the_deployments(look):
     page = look(shops.state, "/sites/store-7", now=shops.now, events=shops.events)
     assert "payments/queue.7" in page.inner_text("#loss")
     assert "payments" in page.text_content(".mesh")
+
+
+def test_a_browser_with_only_the_dashboards_link_is_sent_to_the_consoles(served):
+    static = Path(console_server.__file__).with_name("static")
+    with served.session.browser.new_page() as page:
+        page.route("**/*", lambda route: route.fulfill(status=403))
+        page.route("**/console.js", lambda route: route.fulfill(path=static / "console.js"))
+        page.route("**/do?*", lambda route: route.fulfill(path=static / "console.html"))
+        page.goto(f"{served.session.address}/do?action=logs&target=web")
+        expect(page.locator("#status")).to_contain_text("console link")
