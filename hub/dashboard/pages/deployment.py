@@ -9,53 +9,38 @@ from msgspec.structs import replace
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.documents import Deployment
 from edge.model import conditions
-from edge.names import replica_of, site_and_number
-from edge.placement.volumes import all_named_volumes
+from edge.names import replica_of
 from edge.status.leadership import Leadership, group_by_site, read_leadership
 from edge.status.rollout_status import (
     MAX_SITES_IN_DETAIL,
-    ROLLBACK_PHASES,
     count_updated,
-    describe_delays,
-    describe_switches,
 )
-from edge.util.text_utils import join_truncated, pluralise
 from hub.api import rollout_rows
 from hub.dashboard.model import jobs
 from hub.dashboard.model.badges import WORST_FIRST, Badge
-from hub.dashboard.model.deployments import DeploymentSummary, RunningState
 from hub.dashboard.model.jobs import JobOnDevice, JobSummary
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PAGE_SIZE
-from hub.dashboard.parts import attention, differences, ports, revision_list, verdict, waves
+from hub.dashboard.parts import (
+    attention,
+    differences,
+    ports,
+    revision_list,
+    rollout_headline,
+    waves,
+)
 from hub.dashboard.parts.attention import AttentionItem, SuggestedAction
 from hub.dashboard.parts.differences import DiffRow
 from hub.dashboard.parts.ports import PortLink
 from hub.dashboard.parts.revision_list import RevisionEntry
+from hub.dashboard.parts.rollout_headline import failed_nodes, replicas_verb
 from hub.dashboard.parts.times import TimeFormatter, format_duration
 from hub.dashboard.parts.waves import RolloutWaveProgress
 from hub.fleet import replication
 
 REPLICAS_SHOWN_MAX = 20
 """The length of the replica table. If there are more, the least healthy are shown."""
-ROLLOUT_HEADLINES = {
-    "rolling": "{new} is in wave {wave} of {waves}.",
-    "waiting": "{new} is waiting for {cause}.{opens}",
-    "paused": "{new} is paused. {has} updated, {left} not yet.",
-    "promotable": "{new} is running next to revision {old}. Promote or abort it.",
-    "going-back": "{new} failed. Rolling back to revision {old}.",
-    "failed": "{new} was rolled back to revision {old}.",
-    "aborted": "{new} was aborted. All replicas run revision {old}.",
-}
-RUNNING_HEADLINES: dict[RunningState, str] = {
-    "stopped": "{name} is stopped.",
-    "failing": "{new} is failing{where}.",
-    "downloading": "{new} is downloading{where}.",
-    "updating": "{new} is not running yet{where}.",
-    "done": "{new} is deployed.",
-}
-"""The headlines of a deployment that has no rollout under way."""
 ACTIVE_ROLLOUT_PHASES = frozenset({"rolling", "waiting", "paused", "promotable"})
 FINISHED_ROLLOUT_PHASES = frozenset({"done", "failed", "aborted", "idle"})
 
@@ -146,23 +131,16 @@ def build_page(
     scheduled = [each for each in replicas if each.row.node]
     if len(scheduled) > REPLICAS_SHOWN_MAX:
         scheduled.sort(key=lambda each: WORST_FIRST.index(each.badge))
-    is_settled = not is_staged or row.phase in {"done", "idle"}
-    title = _settled_title(row, summary) if is_settled else _title(row, replicas, clock)
-    tab = summary.state
-    if summary.badge == "ok" and verdict.needs_attention(snapshot, deployment=name):
-        title = verdict.qualify_headline(title)
-        tab = verdict.ATTENTION_TAB
-    text = _text(row, replicas, is_staged=is_staged) + _running_text(row, replicas)
-    is_stopped = summary.running_state == "stopped"
-    if is_stopped:
-        text = "No replica is meant to run."
+    headline = rollout_headline.build_headline(
+        snapshot, row, summary, replicas, clock, is_staged=is_staged
+    )
     return DeploymentPage(
         row=row,
-        title=title,
-        text=text + _data_note(row, newest),
-        tab=tab,
+        title=headline.title,
+        text=headline.text,
+        tab=headline.tab,
         attention=attention.deployment_items(snapshot, name),
-        is_stopped=is_stopped,
+        is_stopped=summary.running_state == "stopped",
         waves=waves.rollout_waves(row, limits) if is_staged else (),
         limits=tuple(_limits(row, clock)) if is_staged else (),
         workflows=jobs.group_into_workflows(own_jobs),
@@ -180,84 +158,6 @@ def build_page(
         steps=tuple(_steps(row)) if is_staged else (),
         machines=[f"{name}/{each.name}" for each in newest.workloads if each.disk],
         revisions=revision_list.list_revisions(snapshot, row, summary),
-    )
-
-
-def _settled_title(row: RolloutRow, summary: DeploymentSummary) -> str:
-    new = f"Revision {row.version} of {row.name}"
-    if sites := join_truncated(each.site for each in row.switches):
-        return f"{new} is not running yet at site {sites}."
-    where = f" on {join_truncated(summary.nodes)}" if summary.nodes else ""
-    return RUNNING_HEADLINES[summary.running_state].format(new=new, name=row.name, where=where)
-
-
-def _title(row: RolloutRow, replicas: Sequence[ReplicaSummary], clock: TimeFormatter) -> str:
-    new = f"Revision {row.version} of {row.name}"
-    if remaining := join_truncated(row.nodes_not_rolled_back):
-        return f"{new} is not rolled back on {remaining}."
-    if row.phase == "paused" and (failed := _failed_nodes(row)):
-        return f"{new} failed on {failed}, and is paused."
-    if row.phase == "going-back" and revision_list.is_aborted(row, row.version):
-        return f"{new} was aborted. Rolling back to revision {row.fallback}."
-    updated = sum(each.row.running_revision == row.version for each in replicas)
-    opens = f" The next window opens at {clock.minute_time(row.deadline)}." if row.deadline else ""
-    return ROLLOUT_HEADLINES[row.phase].format(
-        new=new,
-        old=row.fallback,
-        wave=row.wave,
-        waves=row.waves,
-        has=pluralise(updated, "replica"),
-        left=len(replicas) - updated,
-        cause=describe_delays(each.waits_for for each in row.units),
-        opens=opens,
-    )
-
-
-def _failed_nodes(row: RolloutRow) -> str:
-    return join_truncated(sorted({each.node for each in row.units if each.bad}))
-
-
-def _running_text(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> str:
-    """Count the replicas of each revision that runs, unless all run the newest."""
-    counts = Counter(e.revision for e in replicas if e.revision and e.badge != "down")
-    parts = [
-        f"{_replicas_verb(count, 'runs', 'run')} revision {number}"
-        for number, count in sorted(counts.items(), reverse=True)
-    ]
-    text = f" {join_truncated(parts)}." if counts.keys() - {row.version} else ""
-    if pulling := sum(each.row.state == "pulling" for each in replicas):
-        text += f" {_replicas_verb(pulling, 'is', 'are')} downloading."
-    return text
-
-
-def _text(row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: bool) -> str:
-    if waits := describe_switches(row.switches):
-        return f"Layout switch: {'; '.join(waits)}."
-    if not is_staged:
-        unverified = sum(each.is_unverified for each in replicas)
-        healthy = sum(each.badge == "ok" for each in replicas) - unverified
-        text = f"{healthy} of {pluralise(len(replicas), 'replica')} healthy"
-        if unverified:
-            text += f", {unverified} not verified"
-        located = [(e.row.site or site_and_number(e.row.slot)[0], e.badge) for e in replicas]
-        sites = {site for site, _ in located if site}
-        if len(sites) <= MAX_SITES_IN_DETAIL:
-            return f"{text}."
-        complete = sites - {site for site, badge in located if badge != "ok"}
-        return f"{len(complete)} of {len(sites)} sites and {text}."
-    if row.reason and row.phase not in {"rolling", "done"}:
-        return f"{row.reason}."
-    is_promised = row.phase == "rolling" and row.strategy  # a default rollout may keep data
-    rollback = f" A failure rolls back to revision {row.fallback} automatically."
-    return waves.progress_summary(row) + (rollback if is_promised else "")
-
-
-def _data_note(row: RolloutRow, newest: Deployment) -> str:
-    if row.phase not in ROLLBACK_PHASES or not all_named_volumes(newest.workloads):
-        return ""
-    return (
-        f" A rollback or undo does not restore data that revision {row.version} changed;"
-        f" to go back, see “edgectl rollout status {row.name}”."
     )
 
 
@@ -366,30 +266,30 @@ def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
     """Yield the `edgectl rollout` commands that the operator can run now, with their effects."""
     updated = count_updated(row)
     left = sum(row.version not in {e.version, e.wanted} and not e.bad for e in row.units)
-    failed = _failed_nodes(row) if row.phase == "paused" else ""
+    failed = failed_nodes(row) if row.phase == "paused" else ""
     new = row.version
     old = row.fallback
 
     def action(name: str, hint: str, text: str) -> SuggestedAction:
         return SuggestedAction(name, hint, text, f"edgectl rollout {name.lower()} {row.name}")
 
-    text = f"{_replicas_verb(updated, 'rolls', 'roll')} back to revision {old}."
+    text = f"{replicas_verb(updated, 'rolls', 'roll')} back to revision {old}."
     if not updated:
         text = f"All replicas stay on revision {old}."
     abort = action("Abort", f"roll back to revision {old}", f"{text} This cannot be undone.")
     if failed:
         yield abort
         text = (
-            f"Revision {new} has failed on {failed}, and {_replicas_verb(left, 'gets', 'get')} it"
+            f"Revision {new} has failed on {failed}, and {replicas_verb(left, 'gets', 'get')} it"
             " anyway. If no device has passed the health checks, the next wave starts without them."
         )
         yield action("Resume", "skip the failure and continue", text)
         return
     if row.phase in {"rolling", "waiting"}:
-        text = f"{_replicas_verb(left, 'stays', 'stay')} on revision {old} until you resume."
+        text = f"{replicas_verb(left, 'stays', 'stay')} on revision {old} until you resume."
         yield action("Pause", "start no more updates", f"Started updates finish. {text}")
     if row.phase == "paused":
-        text = f"{_replicas_verb(left, 'gets', 'get')} revision {new} as planned."
+        text = f"{replicas_verb(left, 'gets', 'get')} revision {new} as planned."
         yield action("Resume", "continue the rollout", text)
     if row.phase in ACTIVE_ROLLOUT_PHASES and (row.wave < row.waves or row.phase == "promotable"):
         following = sum(each.wave == row.wave + 1 for each in row.units)
@@ -399,8 +299,3 @@ def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
         yield action("Promote", f"continue the rollout before wave {row.wave} is verified", text)
     if row.phase in ACTIVE_ROLLOUT_PHASES:
         yield abort
-
-
-def _replicas_verb(count: int, one: str, many: str) -> str:
-    """Return a count of replicas followed by the singular or plural verb."""
-    return f"{pluralise(count, 'replica')} {one if count == 1 else many}"

@@ -15,7 +15,7 @@ from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
 from hub.dashboard.parts import attention, headline, recoveries, revisions, verdict
 from hub.dashboard.parts.attention import AttentionItem
-from hub.dashboard.parts.headline import FleetHeadline
+from hub.dashboard.parts.headline import Headline
 from hub.dashboard.parts.recoveries import AutoRecovery
 from hub.dashboard.parts.revisions import FleetRevision
 from hub.dashboard.parts.times import TimeFormatter
@@ -62,7 +62,7 @@ class SiteTile(Struct, frozen=True, kw_only=True):
 class FleetPage(Struct, frozen=True, kw_only=True):
     """The data of the overview page."""
 
-    headline: FleetHeadline
+    headline: Headline
     attention: Sequence[AttentionItem]
     more_attention: int
     recoveries: Sequence[AutoRecovery]

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from urllib.parse import urlsplit
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.util.text_utils import closest_match, to_single_line
 from edge.web import pages as web
@@ -42,6 +43,8 @@ class PageRequest(Struct, frozen=True, kw_only=True):
     filters: PageFilters
     clock: TimeFormatter
     path: str
+    devices: Sequence[DeviceSummary] = ()
+    """The devices that the page describes, unless it is about the whole fleet."""
 
 
 def render_page(
@@ -70,7 +73,8 @@ def _node(request: PageRequest, name: str) -> RenderedPage:
     if page is None:
         return _missing(request, name, request.snapshot.devices, "nodes")
     title = _tab(request, page.tab, name)
-    return _in_layout(request, "node.html", "Fleet", [page.device], title=title, page=page)
+    request = replace(request, devices=[page.device])
+    return _in_layout(request, "node.html", "Fleet", title=title, page=page)
 
 
 def _site(request: PageRequest, name: str) -> RenderedPage:
@@ -79,8 +83,8 @@ def _site(request: PageRequest, name: str) -> RenderedPage:
         sites = {each.site for each in request.snapshot.devices.values()}
         return _missing(request, name, sites, "sites")
     title = _tab(request, page.tab, name)
-    devices = request.snapshot.site_devices(name)
-    return _in_layout(request, "site.html", "Fleet", devices, title=title, page=page)
+    request = replace(request, devices=request.snapshot.site_devices(name))
+    return _in_layout(request, "site.html", "Fleet", title=title, page=page)
 
 
 def _deployment(request: PageRequest, name: str) -> RenderedPage:
@@ -91,7 +95,8 @@ def _deployment(request: PageRequest, name: str) -> RenderedPage:
     title = _tab(request, page.tab, f"{name} {page.row.version}")
     hosts = {e.row.node for e in request.snapshot.replicas.values() if e.row.deployment == name}
     devices = [each for each in request.snapshot.devices.values() if each.name in hosts]
-    return _in_layout(request, "deployment.html", "Rollouts", devices, title=title, page=page)
+    request = replace(request, devices=devices)
+    return _in_layout(request, "deployment.html", "Rollouts", title=title, page=page)
 
 
 def _deployments(request: PageRequest, _name: str) -> RenderedPage:
@@ -142,20 +147,13 @@ def _tab(request: PageRequest, state: str, name: str) -> str:
     return f"{'stale' if request.snapshot.is_stale else state} · {name}"
 
 
-def _in_layout(
-    request: PageRequest,
-    template: str,
-    here: str,
-    devices: Sequence[DeviceSummary] = (),
-    **values: object,
-) -> RenderedPage:
+def _in_layout(request: PageRequest, template: str, here: str, **values: object) -> RenderedPage:
     """Render a template inside the shared page layout.
 
     ``here`` names the menu entry to highlight. It is empty for the "not found" page.
-    ``devices`` are those that the page describes, unless it is about the whole fleet.
     """
     snapshot = request.snapshot
-    sources = devices or tuple(snapshot.devices.values())
+    sources = request.devices or tuple(snapshot.devices.values())
     layout = {
         "badge_labels": BADGE_LABELS,
         "is_wall": False,

@@ -16,7 +16,7 @@ from hub.dashboard.parts.attention import SENSOR_TITLES
 UNREACHABLE_BADGES: frozenset[Badge] = frozenset({"offline", "isolated"})
 
 
-class FleetHeadline(Struct, frozen=True, kw_only=True):
+class Headline(Struct, frozen=True, kw_only=True):
     """A headline, the sentence below it, and a short title for the browser tab."""
 
     title: str
@@ -29,18 +29,18 @@ class FleetHeadline(Struct, frozen=True, kw_only=True):
         return f"{self.text.partition('. ')[0].rstrip('.')}."
 
 
-def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
+def fleet_headline(snapshot: DashboardSnapshot) -> Headline:
     """Summarise the fleet's health."""
     devices = [each for each in snapshot.devices.values() if each.state != "revoked"]
     if not devices:
         text = "Create a join file, copy it to a device’s SD card and switch the device on."
-        return FleetHeadline(title="No devices yet.", text=text, tab="empty")
+        return Headline(title="No devices yet.", text=text, tab="empty")
     if snapshot.is_stale and not snapshot.lacks_broker:
         text = "Device and replica states may be out of date."
-        return FleetHeadline(title="The state of the fleet is unknown.", text=text, tab="stale")
+        return Headline(title="The state of the fleet is unknown.", text=text, tab="stale")
     if snapshot.lacks_broker:
         text = "Device and replica states are stale. Workloads do not need the broker to run."
-        return FleetHeadline(title="The broker is unreachable.", text=text, tab="stale")
+        return Headline(title="The broker is unreachable.", text=text, tab="stale")
     badges = count_badges(each.badge for each in snapshot.replicas.values())
     expected = sum(len(e.down_replicas) for e in devices if e.site in snapshot.maintenance)
     down = badges.get("down", 0)
@@ -51,7 +51,7 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
         text = (
             "The hub has no contact with any device. Check their power and uplink, and the broker."
         )
-        return FleetHeadline(title="All devices are offline.", text=text, tab="all offline")
+        return Headline(title="All devices are offline.", text=text, tab="all offline")
     if down > expected:
         left = down - expected
         total = pluralise(len(snapshot.replicas), "replica")
@@ -63,7 +63,7 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
         tab = "sensor alert"
     else:
         title, tab = _quiet_headline(snapshot, is_all_known=not down and not badges.get("offline"))
-    return FleetHeadline(title=title, text=text, tab=tab)
+    return Headline(title=title, text=text, tab=tab)
 
 
 def _quiet_headline(snapshot: DashboardSnapshot, *, is_all_known: bool) -> tuple[str, str]:

@@ -40,7 +40,8 @@ def critical_sites(snapshot: DashboardSnapshot) -> set[str]:
     """Return the sites with a critical alert or problem. An outage may be only a restart."""
     alerts = (e for e in snapshot.extras.alerts if e.is_critical and not e.is_resolving)
     problems = (e for e in snapshot.problems if is_critical(e) and e.kind.alert != "workload-down")
-    return {site for each in (*alerts, *problems) for site in each.sites}
+    sites = {site for each in alerts for site in each.sites}
+    return sites.union(*(each.sites for each in problems))
 
 
 def qualify_headline(title: str) -> str:
