@@ -197,6 +197,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """The owner, and any later owners that the hub, a voter or a neighbour names; never `me`."""
     is_part: bool = False
     """Whether this is only part of a unit, whose other volumes still have a separate history."""
+    is_switching: bool = False
+    """Whether the site has yet to confirm a layout switch of the unit's deployment."""
     is_detached: bool = False
     """Whether the replicas use another record, so that this record only keeps its data."""
     local_original: UnitRecord | None = None

@@ -234,6 +234,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
             return False
         if (
             record.has_moved
+            or inputs.is_switching  # the primary may fail before it has confirmed the switch
             or (self.copy and _may_be_assigned_late(inputs, self.copy, primary))
             or (inputs.local.is_assigned and not waiting.starts_empty(inputs))
             or inputs.now < self._received_at + UNUSED_COPY_DELAY

@@ -104,6 +104,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             owner_term=term,
             other_owners=frozenset(self._owners(spec, announced)) - {"", ledger.me},
             is_part=spec.is_part,
+            is_switching=unit.deployment in self.agent.layouts.waiting_workloads(),
             is_detached=spec.is_detached,
             peers=tuple({each.device: each for each in peers}.values()),
             copies=tuple(each for each in peers if each.is_present and each.notice.has_copy),
