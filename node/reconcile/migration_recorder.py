@@ -32,7 +32,10 @@ class MigrationRecorder(Struct):
         """Save the migration that a start may cause; raise `StoreError` if that fails."""
         replica = agent.replica(start.slot)
         rollouts = agent.rollouts
-        if replica is None or rollouts.bake.baking_revision(start.slot) != start.version:
+        is_baking = rollouts.bake.baking_revision(start.slot) == start.version
+        # After a layout switch, a failed revision is retried until the hub switches the site back.
+        is_retried = rollouts.bake.has_failed(start.slot, start.version)
+        if replica is None or not (is_baking or is_retried):
             return
         new = agent.revisions.get((replica.deployment, start.version))
         if new is None or not new.has_default_rollout:

@@ -303,7 +303,9 @@ def _is_only_working_revision(facts: Facts, run: ContainerRun, newest: Deploymen
 
 def _was_rollout_interrupted(facts: Facts, revision: Deployment) -> bool:
     if revision.rollout is None:
-        return False  # the manual lets no fault halt a default rollout for good
+        # Only a container that fails to start (guides/rollouts.md#failures-and-automatic-rollback)
+        # lets a fault halt a default rollout for good.
+        return any("no space left" in each.text for each in facts.failures(revision))
     sites = affected_sites.rollout_sites(facts, revision)
     return affected_sites.was_interrupted(facts, revision.name, sites, signed_at(revision))
 
