@@ -310,6 +310,12 @@ class JournalRequest(Value, frozen=True, kw_only=True):
     """Whether to send the saved log of the last failed upgrade instead."""
 
 
+NO_UPDATER_PROBLEM = (
+    "it has no updater, which comes with the Debian package and the firmware images; reboot it"
+    " from its own shell, or in a lab with `edgectl lab kill` and `edgectl lab boot`"
+)
+
+
 class RebootRequest(Value, frozen=True, kw_only=True):
     """Reboot the device; the response is one `RebootProgress` per line."""
 

@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Struct
 
 from edge.errors import ConfigError, StoreError
-from edge.remote.bodies import REBOOT_DEADLINE, RebootProgress, RebootRequest
+from edge.remote.bodies import NO_UPDATER_PROBLEM, REBOOT_DEADLINE, RebootProgress, RebootRequest
 from edge.util import files
 from node.containers.probes import Prober
 from node.device.state_files import RunFolder, StateFile, StateFolder
@@ -60,10 +60,13 @@ async def serve(
         is_forced=request.now,
     )
     reboot = Reboot(request, exchange, coordinator, stream, is_updater_busy)
-    if not exchange.has_updater():
-        advice = "upgrade its edge-node package or its image, and see journalctl -u edge-upgrade"
-        raise ConfigError(f"cannot reboot: the device has no updater; {advice}")
-    await reboot.run()
+    try:
+        await reboot.run()
+    except (ConfigError, StoreError) as error:
+        agent = failover.agent
+        text = f"refused reboot of {call.operators}: {error}"
+        agent.emit_event("refused", agent.device.name, text)
+        raise
 
 
 class Reboot(Struct):
@@ -78,6 +81,8 @@ class Reboot(Struct):
 
     async def run(self) -> None:
         """Start the reboot, or confirm it, and then report its progress."""
+        if not self.exchange.has_updater():
+            raise ConfigError(f"cannot reboot: {NO_UPDATER_PROBLEM}")
         is_known = self.is_requested or self.request.id in _load_requests(self._disk)
         if not (self.request.has_started or is_known):
             async with run_in_background(self.send_periodically()):

@@ -51,10 +51,10 @@ def test_remote_calls_are_listed_without_their_arguments(lab):
         remote_access.fetch(url)
     lab.edgectl("logs", "web")
     lab.edgectl("node", "reboot", "n1", code=1)  # a lab's device has no updater
-    calls = [(e["type"], e["action"], e["subject"], e["node"]) for e in audit(lab)[-6:]]
+    calls = [(e["type"], e["action"], e["subject"], e["node"]) for e in audit(lab)[-7:]]
     actions = ("exec", "copy-in", "copy-out", "port-forward", "log")
     expected = [("verified", each, "web/web.1", "n1") for each in actions]
-    assert calls == [*expected, ("verified", "reboot", "", "n1")]
+    assert calls == [*expected, *(("verified", e, "", "n1") for e in ("reboot", "reboot-refused"))]
     for (data,) in execute_sql(lab, "SELECT envelope FROM audit"):
         assert ARGUMENT.encode() not in envelope.decode(data.encode()).body
 

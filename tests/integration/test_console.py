@@ -5,16 +5,19 @@ The tests share one lab and run in order.
 
 import json
 import re
+import subprocess
+import sys
 from contextlib import contextmanager
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
-from tests.support import browser, labs, manual_node
+from tests.support import browser, labs, manual_node, programs
 from tests.support.console_actions import (
     act,
     add_operator,
+    announce_updater,
     expect_state,
     reboot_from_console,
     start,
@@ -49,6 +52,18 @@ command = ["echo 42 sales; exit 0"]
 secrets = { token = "/run/secrets/token" }
 run = { called = true }
 """
+FLOOD = """
+name = "flood"
+
+[workload.main]
+image = "REGISTRY/web:1"
+entrypoint = ["sh", "-c"]
+command = ['''
+    echo burst 0; until [ -e /tmp/go ]; do sleep 0.2; done
+    seq 1 100000 | sed 's/^/burst /'; echo end; sleep 9999''']
+log = { size = "64KiB" }
+stop_after = "1s"
+"""
 REPLICA = "web/web@n1"
 JOB = "jobs/report.1"
 
@@ -56,6 +71,7 @@ JOB = "jobs/report.1"
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
     with labs.lab(tmp_path_factory.mktemp("console"), "--nodes", "2") as running:
+        announce_updater(running)
         running.edgectl("secret", "set", "jobs/token", "--from-file", "-", given="first")
         running.edgectl("deploy", running.manifest("web", WEB), "--yes")
         running.edgectl("deploy", running.manifest("jobs", JOBS), "--yes")
@@ -111,6 +127,59 @@ def test_follows_logs(lab, page, path, link):
     page.get_by_role("button", name="Stop").click()
     expect_state(page, "stopped")
     assert last_audit_entry(lab)[0] == ("logs" if link == "All logs n1" else "log")
+
+
+def count_marked_gaps(text):
+    """Assert that a mark stands wherever a numbered line is missing; return how often."""
+    gaps = 0
+    expected = None
+    for line in text.splitlines():
+        if "missing here" in line:
+            gaps += 1
+            expected = None
+        elif match := re.search(r"burst (\d+)$", line):
+            assert expected in {None, int(match[1])}, f"no mark before {line!r}"
+            expected = int(match[1]) + 1
+    return gaps
+
+
+def download_log(page):
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download").click()
+    return download.value.path().read_text()
+
+
+def test_marks_the_lines_that_a_burst_has_lost(lab, page):
+    lab.edgectl("deploy", lab.manifest("flood", FLOOD), "--yes")
+    start(page, "/deployments/flood", "All logs flood")
+    expect(page.get_by_role("log")).to_contain_text("burst 0")
+    command = [sys.executable, "-m", programs.EDGECTL, "logs", "flood", "--follow"]
+    streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    following = subprocess.Popen(command, env=lab.environment, text=True, **streams)
+    with following, browser.terminating(following):
+        first = following.stdout.readline()
+        lab.edgectl("exec", "flood", "--", "touch", "/tmp/go")
+        assert count_marked_gaps(first + "".join(iter(following.stdout.readline, "end\n")))
+    expect(page.get_by_role("log")).to_contain_text("burst 100000")
+    assert count_marked_gaps(download_log(page))
+    page.locator("#filter").fill("burst")
+    assert count_marked_gaps(download_log(page))
+    page.get_by_role("button", name="Stop").click()
+
+
+def test_marks_the_lines_that_the_page_has_dropped(lab, page):
+    wide = FLOOD.replace("64KiB", "32MiB").replace("100000", "3000")
+    wide = wide.replace("s/^/", f"s/^/{'x' * 1000}")
+    lab.edgectl("deploy", lab.manifest("flood", wide), "--yes")
+    start(page, "/deployments/flood", "All logs flood")
+    expect(page.get_by_role("log")).to_contain_text("burst 0")
+    lab.edgectl("exec", "flood", "--", "touch", "/tmp/go")
+    expect(page.get_by_role("log")).to_contain_text(re.compile(r"burst 3000\s.* end"))
+    mark, *lines = download_log(page).splitlines()
+    assert int(re.search(r"\d+", mark)[0]) + len(lines) == len(range(3001)) + len(["end"])
+    expect(page.get_by_role("log")).to_contain_text(mark)
+    page.get_by_role("button", name="Stop").click()
+    lab.edgectl("delete", "flood", "--yes")
 
 
 def test_restarts_a_replica(lab, page):
@@ -209,6 +278,23 @@ def test_reboots_a_device(lab, page):
     reboot_from_console(lab, page)
     assert lab.fetch("n1")
     assert last_audit_entry(lab) == ("reboot", "")
+
+
+def test_offers_no_reboot_without_an_updater(lab, page):
+    before = last_audit_entry(lab)
+    page.goto("/nodes/n1")
+    address = page.get_by_role("link", name="Reboot n1").get_attribute("href")
+    page.goto("/nodes/n2")
+    expect(page.get_by_role("link", name="Reboot n2")).to_have_count(0)
+    page.goto(address.replace("target=n1", "target=n2"))
+    expect_state(page, "failed")
+    assert last_audit_entry(lab) == before
+
+
+def test_a_refused_reboot_is_in_the_events_and_the_audit_log(lab):
+    lab.edgectl("node", "reboot", "n2", code=1)
+    assert last_audit_entry(lab) == ("reboot-refused", "")
+    wait(lambda: "updater" in lab.edgectl("events", "--kind", "refused").stdout, "the event")
 
 
 def test_approves_a_device(lab, page):

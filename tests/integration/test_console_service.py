@@ -29,6 +29,7 @@ from tests.support.certificates import self_signed
 from tests.support.console_actions import (
     act,
     add_operator,
+    announce_updater,
     expect_state,
     reboot_from_console,
     start,
@@ -71,6 +72,7 @@ JOB = "web/nightly.1"
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
     with labs.lab(tmp_path_factory.mktemp("support"), "--nodes", "1") as running:
+        announce_updater(running)
         running.edgectl("deploy", running.manifest("web", WEB), "--yes")
         yield running
 

@@ -633,9 +633,9 @@ DEVICE_HEALTH_PARTS = {
         (*SICKNESS, "edge/health", "edge/tools/ctl/waiting", "hub/fleet"),
     ),
     "reboots": Part(
-        10,
-        "planned reboots, and the system's journal",
-        integration("reboot journal"),
+        15,
+        "planned reboots, also from the console, and the system's journal",
+        integration("reboot package_reboot journal"),
         ("node/reboot",),
     ),
     "stop-order": Part(

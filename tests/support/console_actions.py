@@ -48,11 +48,16 @@ def add_operator(lab, name, *limits):
     return operator
 
 
-def reboot_from_console(lab, page):
-    """The test stands in for the updater, which a lab's device lacks."""
+def announce_updater(lab):
+    """Stand in for n1's updater, which a lab lacks. n1 reports it when a replica next changes."""
     machine = lab.layout.machine("n1")
     exchange = Exchange(Settings(state=machine.state, run=machine.run / "node"))
     exchange.write_record(Record(system="package"))
+    return exchange
+
+
+def reboot_from_console(lab, page):
+    exchange = announce_updater(lab)
     start(page, "/nodes/n1", "Reboot n1", "n1")
     request = wait(lambda: exchange.request_file.exists() and exchange.take_request(), "a request")
     exchange.write_record(Record(system="package", request=request.id))

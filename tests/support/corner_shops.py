@@ -12,6 +12,7 @@ from typing import Any
 
 from edge.api.hub import Event
 from edge.documents import DeviceKeys, Document, Member, Node, Report, Voucher
+from edge.documents.upgrades import UpgradeStatus
 from edge.model import MIB, Facts, Neighbour, ReplicaStatus
 from edge.trust import Ledger
 from hub.fleet.devices import DevicePresence
@@ -151,7 +152,7 @@ class Shops:
             document, {"device": device}
         )
 
-    def add_device_report(self, name: str, at: float) -> None:
+    def add_device_report(self, name: str, at: float, upgrade: UpgradeStatus | None = None) -> None:
         """Record a device's report of its replicas and neighbours."""
         self._seq += 1
         device = self.state.ledger.names[name]
@@ -167,6 +168,7 @@ class Shops:
             address="10.7.0.12",
             replicas=tuple(self.runs.get(name, ())),
             neighbours=tuple(self._neighbours(name)),
+            upgrade=upgrade,
         )
         self.state.add_device_report(report, at, None)
 

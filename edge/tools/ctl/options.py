@@ -196,6 +196,9 @@ log_level_option = click.option(
 )
 """``--log-level``, which configures logging as soon as click parses it."""
 yes_option = click.option("--yes", is_flag=True, help="Skip confirmation.")
+unneeded_yes_option = click.option(
+    "--yes", is_flag=True, expose_value=False, help="Has no effect: this command does not ask."
+)
 
 
 def _shorten_note(_context: Context, _option: Parameter, note: str) -> str:

@@ -169,7 +169,8 @@ def _steps(
         movable = pluralise(sum(not each.is_bound for each in device.replicas), "replica")
         text = f"{movable} can move to other devices; the other replicas stop."
         yield action("Drain", "before repairs", text)
-    if row.reporting and device.state != "pending":
+    may_have_updater = row.upgrade or row.sickness  # a failed disk can hide it
+    if row.reporting and device.state != "pending" and may_have_updater:
         yield action("Reboot", "replicas without data move first")
     secrets = pluralise(len(row.sealed), "secret")
     advice = f" Rotate the {secrets} that this device can read." if row.sealed else ""

@@ -54,6 +54,7 @@ class Device:
         self.dropped_states = set()
         self.reboots = 0
         self.calls = 0
+        self.events = []
         self.settings.run.mkdir()
         self._start_daemon(healthy_at=0.0)
         write = checksum.write
@@ -99,7 +100,7 @@ class Device:
         async def send(line):
             lines.append(line)
 
-        call = SimpleNamespace(decode_body=lambda _: request)
+        call = SimpleNamespace(decode_body=lambda _: request, operators="ada")
         stream = SimpleNamespace(send=send)
         prober = SimpleNamespace(probe=self._probe)
         serving = asyncio.create_task(
@@ -153,6 +154,8 @@ class Device:
             assigned={SLOT: None},
             site_decision=SimpleNamespace(stopping={SLOT}, leaders={}),
             ledger=builders.empty_ledger(),
+            device=SimpleNamespace(name="n1"),
+            emit_event=lambda kind, *_: self.events.append(kind),
         )
         failover_loop = SimpleNamespace(
             clock=clock,
@@ -268,6 +271,7 @@ def test_the_command_fails_if_nothing_reboots_the_device(device, cause, can_rese
     device.fall_sick(cause)
     with pytest.raises(CommandExit):
         device.reboot()
+    assert device.events == ["refused"]
     assert not device.reboots
     assert not device.tracker.is_stopping
     assert not device.exchange.reset_file.exists()

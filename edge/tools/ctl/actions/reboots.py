@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 from contextlib import closing
 
+from edge.errors import ConfigError
 from edge.model import conditions
+from edge.remote.bodies import NO_UPDATER_PROBLEM
 from edge.tools.ctl.actions import devices
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import node_not_found
@@ -22,6 +24,13 @@ def prepare_reboots(fleet: Fleet, names: tuple[str, ...]) -> list[str]:
             raise node_not_found(device.name)
         lines += reboot.describe_downtime(fleet, rows[device.name], rows.values())
     return lines
+
+
+def require_updater(fleet: Fleet, name: str) -> None:
+    """Raise if an online device reports no updater. A sick one may only be unable to read that."""
+    row = next(each for each in fleet.snapshot.nodes() if each.name == name)
+    if row.reporting and not (row.upgrade or row.sickness):
+        raise ConfigError(f"cannot reboot {name}: {NO_UPDATER_PROBLEM}")
 
 
 def choose_next(fleet: Fleet, names: Sequence[str]) -> str:

@@ -29,6 +29,7 @@ from edge.tools.ctl.options import (
     GlobalOptions,
     global_options,
     leave_data_option,
+    unneeded_yes_option,
     yes_option,
 )
 from edge.tools.ctl.output import tables, terminal
@@ -225,6 +226,7 @@ def drain(
 @node.command()
 @node_names_argument
 @click.option("--now", is_flag=True, help="Do not wait for jobs, busy workloads or other devices.")
+@unneeded_yes_option
 @global_options
 def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
     """Reboot devices one after another, and wait until each is back. Needs host access.

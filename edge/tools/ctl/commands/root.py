@@ -18,7 +18,7 @@ from edge.tools.ctl.fleet import trust_chain
 from edge.tools.ctl.fleet.fleet import PENDING_KEY_SUFFIX, ROOT_KEY_FILE, Fleet, open_fleet
 from edge.tools.ctl.home import keys
 from edge.tools.ctl.keys import root_keys
-from edge.tools.ctl.options import GlobalOptions, global_options
+from edge.tools.ctl.options import GlobalOptions, global_options, unneeded_yes_option
 from edge.tools.ctl.output import tables, terminal
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.trust import recovery, root_history
@@ -139,6 +139,7 @@ def add(
 @root.command(cls=PublicKeyCommand)
 @click.argument("key")
 @root_key_option
+@unneeded_yes_option
 @global_options
 def remove(opts: GlobalOptions, key: str, root_key: Path | None) -> None:
     """Remove the root key KEY, as `edgectl root list` shows it, and print the new fingerprint.

@@ -253,6 +253,7 @@ def _sync_secrets(fleet: Fleet, name: str) -> None:
 
 def _reboot(fleet: Fleet, name: str) -> Proposal:
     downtime = reboots.prepare_reboots(fleet, (name,))
+    reboots.require_updater(fleet, name)
     return Proposal(
         title=f"Reboot {name}",
         button="Reboot",

@@ -36,23 +36,10 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     if (key := fleet.support_key) and (problem := support.request_problem(name, arguments)):
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{key.title} {problem}; ask an operator")
     member = verify_enrolment(fleet, node)
-    call_id = os.urandom(frames.CALL_ID_BYTES)
     ephemeral = EphemeralKey(os.urandom(KEY_BYTES))
-    transport = HubFrameTransport(node, call_id, fleet.new_hub_client(), fleet.new_hub_client())
-    action, target = audit.summarise_call(name, arguments)
-    record = audit.AuditRecord(
-        fleet=fleet.context.fleet,
-        action=action,
-        issued_at=fleet.now(),
-        target=target,
-        node=node,
-        call=call_id.hex(),
-        user=fleet.console_user,
-    )
-    signed = audit.sign_record(record, fleet.operator_key.signer)
-    transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(ephemeral), signed)
+    transport = _send_hello(fleet, node, ephemeral, *audit.summarise_call(name, arguments))
     answer = _await_handshake(transport)
-    device_key = handshake.verify_device_hello(call_id, ephemeral, answer, member.keys.sign)
+    device_key = handshake.verify_device_hello(transport.call, ephemeral, answer, member.keys.sign)
     command = Command(
         fleet=fleet.context.fleet,
         device=member.device,
@@ -65,6 +52,31 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     channel = RemoteCallChannel(key=ephemeral.shared_key(device_key), is_device=False)
     transport.send(frames.ENCRYPTED_FRAME, channel.seal(fleet.sign(command)))
     return DeviceStream(channel, transport)
+
+
+def log_outcome(fleet: Fleet, node: str, action: str) -> None:
+    """Add an entry about a device to the audit log, as a call that sends no command."""
+    _send_hello(fleet, node, EphemeralKey(os.urandom(KEY_BYTES)), action, "")
+
+
+def _send_hello(
+    fleet: Fleet, node: str, key: EphemeralKey, action: str, target: str
+) -> HubFrameTransport:
+    """Send a call's first frame, with the audit record that the hub stores."""
+    call_id = os.urandom(frames.CALL_ID_BYTES)
+    transport = HubFrameTransport(node, call_id, fleet.new_hub_client(), fleet.new_hub_client())
+    record = audit.AuditRecord(
+        fleet=fleet.context.fleet,
+        action=action,
+        issued_at=fleet.now(),
+        target=target,
+        node=node,
+        call=call_id.hex(),
+        user=fleet.console_user,
+    )
+    signed = audit.sign_record(record, fleet.operator_key.signer)
+    transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(key), signed)
+    return transport
 
 
 def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:

@@ -2,11 +2,13 @@
 
 import os
 from collections.abc import Collection, Generator, Iterable, Iterator
+from contextlib import suppress
 
 from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.errors import EdgeError
+from edge.events import audit
 from edge.model import conditions
 from edge.names import NodeName
 from edge.placement import disk_space, volumes
@@ -70,6 +72,7 @@ def request_reboot(fleet: Fleet, node: str, *, now: bool) -> Generator[RebootPro
     request = RebootRequest(id=os.urandom(8).hex(), now=now)
     has_answered = False
     while True:
+        stream = None
         try:
             stream = call_client.open_call(fleet, node, "reboot", request)
             for progress in read_progress(stream, node, RebootProgress):
@@ -78,6 +81,9 @@ def request_reboot(fleet: Fleet, node: str, *, now: bool) -> Generator[RebootPro
                 request = replace(request, has_started=has_started)
                 yield progress
         except EdgeError as error:
+            if stream and stream.was_refused:
+                with suppress(EdgeError):  # the device's event also records it
+                    call_client.log_outcome(fleet, node, audit.REBOOT_REFUSED_ACTION)
             if not has_answered or exit_code_for(error) not in CONNECTION_ERRORS:
                 raise
         yield None

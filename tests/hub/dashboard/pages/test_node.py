@@ -2,6 +2,7 @@ from typing import Any
 
 import pytest
 
+from edge.documents.upgrades import UpgradeStatus
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import node
@@ -45,13 +46,22 @@ def test_dead_device_shows_where_its_replicas_moved(taken) -> None:
     [
         ("store-7-till-2", "Check, Cordon, Revoke"),
         ("store-45-till-1", "Approve, Revoke"),
-        ("store-1-till-2", "Cordon, Drain, Reboot, Revoke"),
+        ("store-1-till-2", "Cordon, Drain, Revoke"),
     ],
 )
 def test_actions_match_the_device_state(taken, name: str, steps: str) -> None:
     result = page(taken, name).steps
     assert ", ".join(each.name for each in result) == steps
     assert all(each.command.endswith(f" {name}") for each in result if each.command)
+
+
+def test_only_a_device_with_an_updater_offers_a_reboot() -> None:
+    shops = corner_shops.healthy_fleet(1)
+    updater = UpgradeStatus(system="package", architecture="amd64")
+    shops.add_device_report("store-1-till-1", shops.now, updater)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(), NOW)
+    assert "Reboot" in [each.name for each in page(taken, "store-1-till-1").steps]
+    assert "Reboot" not in [each.name for each in page(taken, "store-1-till-2").steps]
 
 
 def test_drained_device_offers_uncordon() -> None:
