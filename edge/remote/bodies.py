@@ -167,6 +167,9 @@ class BackUpVolumeRequest(VolumeRequest, frozen=True):
     """The copy or restore point to read instead of the volume itself."""
 
 
+PROMOTION_READY = b"\0"
+
+
 class PromoteVolumeRequest(VolumeRequest, frozen=True):
     """Make this device's version of a replicated volume the original, however old it is."""
 
@@ -178,6 +181,11 @@ class PromoteVolumeRequest(VolumeRequest, frozen=True):
     """Whether the workload may start from a copy whose files were changed after the last sync."""
     source: VolumeVersion | None = None
     """The version that replaces the present one, even if that is in use."""
+    awaits_confirmation: bool = False
+    """Whether the device sends `PROMOTION_READY` once it has ``source``, and waits for its echo.
+
+    So a client that has lost its connection before then knows that nothing was replaced.
+    """
 
 
 class ImageRequest(Value, frozen=True):

@@ -57,8 +57,13 @@ class Copies(Protocol):
     async def restore_xattrs(self, staged: Path, folder: Path, *, has_top_folder: bool) -> None:
         """Copy the extended attributes of an extracted upload to a volume's folder."""
 
-    async def promote(self, request: PromoteVolumeRequest) -> str:
-        """Make this device's version of a volume the original; return a line for the user."""
+    async def promote(
+        self, request: PromoteVolumeRequest, confirm: Callable[[], Awaitable[None]] | None = None
+    ) -> str:
+        """Make this device's version of a volume the original; return a line for the user.
+
+        ``confirm`` is awaited just before the request's source replaces the data, and may raise.
+        """
 
     async def back_up(self, volume: VolumeRequest) -> str:
         """Back up a volume's unit to its repository now, and return the snapshot's ID."""

@@ -24,6 +24,7 @@ EVENT_POLLS_MAX = 20
 """Two seconds; after a long outage, a device may have many events to send first."""
 DEFAULT_FAILURE_EXIT_CODE = 1
 """The exit code reported for a job run that was interrupted or timed out."""
+MISSING_LINES_NOTICE = b"edgectl: lines may be missing here; raise the job's log.size\n"
 
 
 async def serve_job_run(call: RemoteCall, stream: CallStream) -> None:
@@ -109,6 +110,9 @@ class _Output:
             return
         self._log.check_rotation()
         while content := self._log.read():
+            if self._log.has_gap:
+                self._log.has_gap = False
+                yield exec_stream.STDERR + MISSING_LINES_NOTICE
             for line in content.splitlines():
                 record = records.parse_record(line)
                 if record is not None:

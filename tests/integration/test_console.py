@@ -294,7 +294,7 @@ def test_offers_no_reboot_without_an_updater(lab, page):
 def test_a_refused_reboot_is_in_the_events_and_the_audit_log(lab):
     lab.edgectl("node", "reboot", "n2", code=1)
     assert last_audit_entry(lab) == ("reboot-refused", "")
-    wait(lambda: "updater" in lab.edgectl("events", "--kind", "refused").stdout, "the event")
+    wait(lambda: "updater" in lab.edgectl("events").stdout, "the event")
 
 
 def test_approves_a_device(lab, page):

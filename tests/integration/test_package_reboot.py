@@ -29,7 +29,7 @@ def test_the_button_causes_one_boot_and_one_audit_entry(tmp_path: Path) -> None:
         packaged_fleet.apt_install(device, deb)
         device.join()
         device.deploy(WEB)
-        wait(lambda: any(each["upgrade"] for each in lab.rows("get", "nodes")), "its updater")
+        wait(lambda: not lab.rows("upgrade", "status")["without_updater"], "its updater")
         boots = list_boots()
         entries = list_audit_entries()
         prefix = browser.network_prefix(lab, "broker")

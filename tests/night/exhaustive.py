@@ -409,7 +409,7 @@ STORAGE_PARTS = {
     "backups": Part(
         20,
         "replaced devices restore PostgreSQL and SQLite from their backups",
-        integration("backup_replacements backup_exclusions backup_jobs"),
+        integration("backup_replacements backup_exclusions backup_jobs backup_promotions"),
         ("node/backup", "hub/placement/restores.py", "hub/fleet/backup_records.py"),
     ),
     "backup-units": Part(

@@ -28,10 +28,13 @@ class _Response:
     def __init__(self, body: bytes) -> None:
         self._body = body
 
+    def send(self, _confirmation: bytes) -> None:
+        """Do nothing: the simulated call has already ended."""
+
     def read_all(self, *_: object) -> bytes:
         return self._body
 
-    def take(self) -> bytes | None:
+    def take(self, *_: object) -> bytes | None:
         chunk = self._body
         self._body = b""
         return chunk or None

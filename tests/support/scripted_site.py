@@ -20,7 +20,7 @@ from edge.tools.ctl.actions import stops
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.home import contexts, keys
 from edge.tools.ctl.remote import call_client
-from edge.tools.ctl.waiting import data_report, loop, watch
+from edge.tools.ctl.waiting import loop, watch
 from tests.support import blob_hub, builders, offline_hub
 
 DEVICES = {name: builders.Device(name) for name in ("n1", "n2", "n3")}
@@ -50,7 +50,7 @@ class FakeCall:
     def __exit__(self, *_):
         pass
 
-    def take(self):
+    def take(self, _timeout=None):
         return self.chunks.popleft() if self.chunks else None
 
     def read_all(self, *_):
@@ -205,7 +205,6 @@ def open_site(tmp_path, monkeypatch, capsysbinary):
 
         clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=sleep, time=hub.clock)
         monkeypatch.setattr(loop, "time", clock)
-        monkeypatch.setattr(data_report, "time", clock)
         monkeypatch.setattr(call_client, "open_call", made.open_call)
         assert not hub.submit(builders.node(DEVICES["n1"]))
         made.report("n1")

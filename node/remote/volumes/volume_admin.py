@@ -8,6 +8,7 @@ import msgspec
 from edge.errors import ConfigError, RuntimeFailure, TrustError
 from edge.model import image_volumes
 from edge.remote.bodies import (
+    PROMOTION_READY,
     CheckRepositoryRequest,
     PromoteVolumeRequest,
     VolumeRequest,
@@ -34,7 +35,15 @@ async def promote_volume(call: RemoteCall, stream: CallStream) -> None:
         if not call.may_access_volume(request.deployment, name):
             problem = f"cannot promote {request.title}: volume {name} needs host access"
             raise TrustError("out-of-scope", problem)
-    outcome = await context.copies().promote(request)
+
+    async def confirm() -> None:
+        await stream.send(PROMOTION_READY)
+        if await stream.take() != PROMOTION_READY:
+            raise ConfigError(f"cannot promote {request.title}: the command has not confirmed it")
+
+    outcome = await context.copies().promote(
+        request, confirm if request.awaits_confirmation else None
+    )
     await stream.send(outcome.encode())
 
 

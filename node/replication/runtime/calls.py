@@ -34,7 +34,7 @@ from node.replication.rules.machine import UnitMachine
 from node.replication.rules.standby import StandbyRules
 from node.replication.runtime import podman_volumes, versions
 from node.replication.runtime.service import ReplicationService
-from node.replication.runtime.versions import VersionPromoter
+from node.replication.runtime.versions import Confirm, VersionPromoter
 from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 
 DELETE_TIMEOUT = 50.0
@@ -108,11 +108,11 @@ class CopyCommands:
         )
         await self._service.require(BACKUPS_FOLDER, job, folder.parents[1] / STORE_FOLDER)
 
-    async def promote(self, request: PromoteVolumeRequest) -> str:
+    async def promote(self, request: PromoteVolumeRequest, confirm: Confirm | None = None) -> str:
         """Make a version on this device the original; return a line for the user."""
         if request.source:
             await versions.wait_until(lambda: self._coordinator.is_started, INSPECT_TIMEOUT)
-            return await VersionPromoter(self._service, request, request.source).run()
+            return await VersionPromoter(self._service, request, request.source, confirm).run()
         coordinator = self._coordinator
         inputs = coordinator.find_unit(request.deployment, request.volume)
         machine, expires_at = self._slow_check

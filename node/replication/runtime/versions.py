@@ -1,7 +1,7 @@
 """Performs `promote --from`: stages the chosen version, and waits until it is the original."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -20,6 +20,7 @@ from node.replication.runtime.service import ReplicationService
 IDLE_TIMEOUT = 25.0
 SWAP_TIMEOUT = 600.0
 POLL_INTERVAL = 0.1
+type Confirm = Callable[[], Awaitable[None]]
 
 
 async def wait_until(is_done: Callable[[], object], seconds: float) -> bool:
@@ -44,12 +45,17 @@ class VersionPromoter:
     """Promotes one version. Methods raise `EdgeError`, and change nothing before the swap."""
 
     def __init__(
-        self, service: ReplicationService, request: PromoteVolumeRequest, source: VolumeVersion
+        self,
+        service: ReplicationService,
+        request: PromoteVolumeRequest,
+        source: VolumeVersion,
+        confirm: Confirm | None = None,
     ) -> None:
         self._service = service
         self._coordinator = service.coordinator
         self._request = request
         self._source = source
+        self._confirm = confirm
         self._problem = f"cannot promote {request.reference}"
 
     async def run(self) -> str:
@@ -77,6 +83,8 @@ class VersionPromoter:
         return text
 
     async def _promote_copy(self, unit: Unit) -> str:
+        if self._confirm:
+            await self._confirm()
         await self._wait_until_idle(unit)
         self._coordinator.inspect_copy(self._request.deployment, self._request.volume)
         await self._wait_until_idle(unit)
@@ -97,6 +105,8 @@ class VersionPromoter:
                 job = export_job(unit.deployment, unit.all_volumes, self._source)
                 result = await self._service.require(staging, replace(job, slots=unit.slots))
                 specs = result.volumes
+            if self._confirm:
+                await self._confirm()
             await self._wait_until_idle(unit)
             inputs = self._coordinator.require_unit(request)
             if inputs.unit.id != unit.id:

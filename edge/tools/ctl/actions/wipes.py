@@ -43,8 +43,7 @@ def check_can_wipe(fleet: Fleet, names: Collection[str]) -> None:
 def wipe_devices(fleet: Fleet, names: Collection[str]) -> None:
     """Wipe the devices; raise unless every one confirms that its data is gone."""
     request = WipeRequest(id=os.urandom(8).hex())
-    for name in names:  # all at once, or replicas would fail over from one to the next
-        _call(fleet, name, request)
+    _start_wipes(fleet, names, request)
     problems = []
     for name in names:
         status = _wait_for_result(fleet, name, request)
@@ -58,6 +57,19 @@ def wipe_devices(fleet: Fleet, names: Collection[str]) -> None:
     if problems:
         advice = "nothing was revoked; correct this and run the command again, or omit --wipe"
         raise CommandExit(ExitCode.FAILURE, "\n".join((*problems, advice)))
+
+
+def _start_wipes(fleet: Fleet, names: Collection[str], request: WipeRequest) -> None:
+    """Start all at once, or replicas would fail over from one device to the next."""
+    started: list[str] = []
+    for name in names:
+        try:
+            _call(fleet, name, request)
+        except EdgeError as error:
+            state = f"; the wipe of {join_truncated(started)} goes on" if started else ""
+            advice = "nothing was revoked, so run the command again"
+            raise CommandExit(exit_code_for(error), f"{error}{state}; {advice}") from error
+        started.append(name)
 
 
 def _wait_for_result(fleet: Fleet, name: str, request: WipeRequest) -> WipeStatus:

@@ -1,27 +1,35 @@
 """`edgectl volumes promote`: makes a copy the original, and starts its replica there."""
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Deployment
+from edge.errors import EdgeError
 from edge.model import Workload, conditions
+from edge.names import workload_of
 from edge.placement import data_moves, replicated, slot_kinds
 from edge.placement.volumes import all_named_volumes, workloads_owning_volume
-from edge.remote.bodies import PromoteVolumeRequest, VolumeRequest
+from edge.remote.bodies import PROMOTION_READY, PromoteVolumeRequest, VolumeRequest
+from edge.tools.ctl.actions import replicas as replica_actions
+from edge.tools.ctl.actions.replicas import JobRun
+from edge.tools.ctl.commands.shared import console
 from edge.tools.ctl.deploy import reattach, submission
 from edge.tools.ctl.deploy.planning import planner
 from edge.tools.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.tools.ctl.output import terminal
-from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.tools.ctl.output.exits import CommandExit, ExitCode, exit_code_for, not_found
 from edge.tools.ctl.remote import call_client, data_holders, volumes
 from edge.tools.ctl.remote.data_holders import DataHolder
+from edge.tools.ctl.remote.stream import DeviceStream
 from edge.tools.ctl.rollout import current_revision
 from edge.tools.ctl.volumes import leader_copies, users, versions
+from edge.tools.ctl.volumes.restored_jobs import RepeatedJob
 from edge.tools.ctl.volumes.rows import FleetVolumes
 from edge.tools.ctl.waiting import watch
 from edge.tools.ctl.waiting.moves import Move, MoveTracker
@@ -51,6 +59,8 @@ class PreparedPromotion(Struct, frozen=True, kw_only=True):
     """Set if the workload may restart on any device, instead of starting on `node`."""
     is_reattach: bool = False
     """Whether the device has nothing to do, because the replica only returns to its volumes."""
+    jobs: tuple[RepeatedJob, ...] = ()
+    """The run-once jobs whose work the promoted data may lack."""
 
     @property
     def effects(self) -> tuple[str, ...]:
@@ -199,15 +209,31 @@ def confirm(notes: Sequence[str], action: str, *, is_yes: bool) -> None:
 
 def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -> None:
     """Promote the version, and wait until its replica is healthy on that data."""
-    node = promotion.node
-    slot = promotion.slot
     if promotion.tracker is not None:
         promotion.tracker.ignore_reports(fleet.hub.replicas(promotion.request.deployment))
-    if not promotion.is_reattach:
-        _request_promotion(fleet, promotion.request, node)
+    if promotion.is_reattach:
+        _start_replicas(fleet, promotion, timeout)
+        return
+    _request_promotion(fleet, promotion.request, promotion.node)
+    try:
+        _start_replicas(fleet, promotion, timeout)
+    except EdgeError as error:
+        state = f"the data on {promotion.node} has been promoted"
+        raise CommandExit(exit_code_for(error), f"{state}, but: {error}") from error
+
+
+def format_job_advice(jobs: Iterable[RepeatedJob]) -> str:
+    commands = ", then ".join(f"`edgectl run {each.slot}`" for each in jobs)
+    return f"run {commands}, because the restored data may lack that work"
+
+
+def _start_replicas(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -> None:
+    node = promotion.node
+    slot = promotion.slot
     if promotion.draft is not None:
         submission.sign_and_submit_deploy(fleet, promotion.draft)
     if promotion.tracker is not None:
+        _repeat_jobs(fleet, promotion.jobs, promotion.tracker, timeout)
         subject = f"the start of {slot} on the promoted data"
         watch.wait_for_move(fleet.hub, Move(name=subject, tracker=promotion.tracker), timeout)
         state = "ready to run" if promotion.is_job else "healthy"
@@ -222,6 +248,25 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
         terminal.print_message(f"{slot}: {'assigned to' if jobs else 'healthy on'} {node}")
 
 
+def _repeat_jobs(
+    fleet: Fleet, jobs: Sequence[RepeatedJob], tracker: PromotionTracker, timeout: float | None
+) -> None:
+    """Run each job once the services that it needs are up. Other services may need its work."""
+    pending = list(jobs)
+    try:
+        for job in jobs:
+            needed = {slot for slot in tracker.moving if workload_of(slot) in job.needs}
+            start = Move(name=f"what {job.slot} needs", tracker=replace(tracker, moving=needed))
+            watch.wait_for_move(fleet.hub, start, timeout)
+            terminal.print_message(f"{job.slot}: running again on the restored data")
+            run = JobRun(job=job.slot, replica=replica_actions.prepare_run(fleet, job.slot, ""))
+            replica_actions.submit_run(fleet, run, partial(console.print_output, is_raw=False))
+            pending.remove(job)
+    finally:
+        if pending:
+            terminal.print_message(f"still to do: {format_job_advice(pending)}")
+
+
 def _request_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> None:
     timeout: float | None = EXPORT_TIMEOUT if request.source else RESPONSE_TIMEOUT
     if request.source and request.source.kind == "backup":
@@ -229,11 +274,21 @@ def _request_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -
         timeout = None  # a slow uplink may need days
     with call_client.open_call(fleet, node, "volume-promote", request) as stream:
         try:
+            if request.awaits_confirmation:
+                _confirm_when_ready(stream, timeout)
             response = stream.read_all(MIB, timeout)
         except TimeoutError as error:
-            problem = f"{node} did not confirm the promotion; see `edgectl volumes`"
+            problem = f"{node} does not answer; {stream.if_interrupted}"
             raise CommandExit(ExitCode.TIMED_OUT, problem) from error
     terminal.print_message(response.decode(errors="replace").strip())
+
+
+def _confirm_when_ready(stream: DeviceStream, timeout: float | None) -> None:
+    """Wait until the device has the version, and only then let it replace the data."""
+    stream.if_interrupted = "nothing was changed; run the command again"
+    stream.take(timeout)
+    stream.if_interrupted = call_client.IF_INTERRUPTED["volume-promote"]
+    stream.send(PROMOTION_READY)
 
 
 def _require_active(nodes: Sequence[NodeRow], request: PromoteVolumeRequest, node: str) -> None:

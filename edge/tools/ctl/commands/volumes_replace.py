@@ -7,8 +7,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.documents import Deployment, schemas
 from edge.errors import EdgeError
 from edge.model import Workload, conditions
+from edge.placement.volumes import all_data_volumes
 from edge.remote.bodies import PromoteVolumeRequest, RestoreVolumeRequest, VolumeRequest
 from edge.tools.ctl.commands import volumes_promote
 from edge.tools.ctl.commands.shared import backups
@@ -20,7 +22,7 @@ from edge.tools.ctl.output import terminal
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.tools.ctl.remote import data_holders, volumes
 from edge.tools.ctl.remote.data_holders import DataHolder
-from edge.tools.ctl.volumes import leader_copies, users, versions
+from edge.tools.ctl.volumes import leader_copies, restored_jobs, users, versions
 from edge.tools.ctl.volumes.rows import FleetVolumes, VersionRow, VolumeRow
 from edge.tools.ctl.waiting.promotion import PromotionTracker
 from edge.util.text_utils import join_truncated
@@ -29,6 +31,7 @@ from edge.util.text_utils import join_truncated
 class _Unit(Struct, frozen=True, kw_only=True):
     """The workloads whose data is replaced together."""
 
+    deployment: Deployment
     status: FleetStatus
     node: NodeRow
     """The device that has the chosen version."""
@@ -77,6 +80,9 @@ def prepare_version(
         raise CommandExit(ExitCode.FAILURE, f"{problem}: it is the current version")
     source = versions.promotion_source(listing, row, unit.volumes)
     prepared = _prepare(fleet, replace(request, source=source), unit, problem)
+    if not isinstance(row, VolumeRow):
+        _require_all_volumes(listing, row, unit, request, problem)
+        prepared = _with_repeated_jobs(prepared, unit, restored_jobs.data_revision(row))
     is_in_place = bool(source.volumes) and all(k == v for k, v in source.volumes.items())
     return replace(
         prepared,
@@ -103,6 +109,7 @@ def replace_volume(fleet: Fleet, archive: Path, name: str, *, is_yes: bool) -> N
         raise CommandExit(ExitCode.FAILURE, f"{problem}: it is not the current version; {advice}")
     request = PromoteVolumeRequest(deployment=volume.deployment, volume=volume.volume)
     prepared = _prepare(fleet, request, unit, problem)
+    prepared = _with_repeated_jobs(prepared, unit, restored_jobs.UNKNOWN_REVISION)
     notes = [f"the data in {row.name} is set aside; it may be newer than {archive}"]
     if others := sorted(unit.volumes - {volume.volume}):
         notes.append(f"the workload's other volumes stay as they are: {join_truncated(others)}")
@@ -140,6 +147,7 @@ def _find_unit(fleet: Fleet, volume: VolumeRequest, node_name: str) -> _Unit:
         users.stopped_slot(volume, e, node) for e in workloads
     ]
     return _Unit(
+        deployment=deployment,
         status=status,
         node=node,
         owner=owner,
@@ -168,7 +176,9 @@ def _prepare(
             why = f"the workload runs at site {current.site}"
             advice = "back the version up, and use `edgectl volumes restore --replace` there"
             raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
-    request = replace(request, slots=unit.slots)
+    # UNTIL 0.8.0: 0.6.0 replaces the data without a confirmation.
+    can_confirm = unit.node.schema > schemas.OLDEST_SCHEMA
+    request = replace(request, slots=unit.slots, awaits_confirmation=can_confirm)
     notes = [
         f"the data on {each.node} is {volumes.describe_hold(each.hold, each.newer_on)}"
         for each in unit.holders
@@ -203,6 +213,37 @@ def _prepare(
         draft=draft,
         tracker=tracker,
     )
+
+
+def _require_all_volumes(
+    listing: FleetVolumes, row: VersionRow, unit: _Unit, request: PromoteVolumeRequest, problem: str
+) -> None:
+    """Raise if a backup or restore point lacks a volume. The device finds out only afterwards."""
+    present = {each.version_of for each in listing.versions if each.id == row.id}
+    excluded = {entry for each in unit.workloads for entry in each.excluded_from_backup}
+    missing = sorted(all_data_volumes(unit.workloads) - present - excluded)
+    if missing and not request.allow_empty:
+        why = f"it lacks volume {join_truncated(missing)}"
+        advice = "if that was empty or did not exist yet, add --empty"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
+
+
+def _with_repeated_jobs(
+    prepared: PreparedPromotion, unit: _Unit, revision: int
+) -> PreparedPromotion:
+    """Add the run-once jobs that have run since ``revision``, which is that of the new data."""
+    if prepared.draft:  # its revision repeats them
+        return prepared
+    restored = {each.name for each in unit.workloads}
+    replicas = unit.status.replicas
+    jobs = restored_jobs.find_jobs(unit.deployment, restored, revision, replicas, unit.node)
+    if not jobs:
+        return prepared
+    if prepared.tracker is None:
+        note = f"after `edgectl start`, {volumes_promote.format_job_advice(jobs)}"
+        return replace(prepared, notes=(*prepared.notes, note))
+    note = f"job {join_truncated(each.slot for each in jobs)} runs again on the restored data"
+    return replace(prepared, notes=(*prepared.notes, note), jobs=jobs)
 
 
 def _describe_change(

@@ -106,7 +106,8 @@ def _read_outcome(
     try:
         response = stream.read_all(RESPONSE_BYTES_MAX, timeout)
     except TimeoutError:
-        return CallOutcome(replica, error=f"the device did not answer in {timeout:g} s")
+        parts = (f"the device did not answer in {timeout:g} s", stream.if_interrupted)
+        return CallOutcome(replica, error="; ".join(filter(None, parts)))
     except EdgeError as error:
         if report_texts.is_unknown_call_error(str(error)):
             return CallOutcome(replica, error="its edge-node is too old; run `edgectl upgrade`")

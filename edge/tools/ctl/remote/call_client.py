@@ -24,6 +24,24 @@ from edge.tools.ctl.remote.stream import DeviceStream, HubFrameTransport
 
 HANDSHAKE_TIMEOUT = 15.0
 """Seconds to wait for a device's handshake, which takes about 1 s over a mobile network."""
+_COPY_CONTINUES = "the device may have copied all files, some or none; check them, or copy again"
+IF_INTERRUPTED = frozendict(
+    {
+        "copy-in": _COPY_CONTINUES,
+        "exec": "the command may still run, or have finished; check before you repeat it",
+        "reboot": "the device may still reboot; see `edgectl get nodes`",
+        "restart": "the replica may still restart; see `edgectl ps`",
+        "run": "the job may still run; see `edgectl runs` before you repeat it",
+        "volume-in": _COPY_CONTINUES,
+        "volume-promote": "the device may still replace the data; see `edgectl volumes`",
+        "volume-remove": "the device may still remove the volume; see `edgectl volumes`",
+        "volume-remove-files": "the device may still remove the files",
+        "volume-restore": "the device may still restore all or some files; see `edgectl volumes`",
+        "volume-upload": "the backup may still finish; see `edgectl volumes`",
+        "wipe": "the device may still wipe itself",
+    }
+)
+"""What may go on after a lost connection, for each call that changes something on the device."""
 
 
 def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
@@ -51,7 +69,9 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     )
     channel = RemoteCallChannel(key=ephemeral.shared_key(device_key), is_device=False)
     transport.send(frames.ENCRYPTED_FRAME, channel.seal(fleet.sign(command)))
-    return DeviceStream(channel, transport)
+    stream = DeviceStream(channel, transport)
+    stream.if_interrupted = IF_INTERRUPTED.get(name, "")
+    return stream
 
 
 def log_outcome(fleet: Fleet, node: str, action: str) -> None:

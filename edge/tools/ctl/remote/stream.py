@@ -18,7 +18,8 @@ from edge.remote.channel import DataChunk, FlowCreditGranted, RemoteCallChannel,
 from edge.remote.congestion import QUEUE_DELAY, CongestionWindow, SentFrame
 from edge.remote.frames import RemoteCallFrame
 from edge.tools.ctl.hub.api import HUB_ERROR_PREFIX, HubClient
-from edge.tools.ctl.output.exits import CommandExit, ExitCode
+from edge.tools.ctl.output.exits import CommandExit, ExitCode, exit_code_for
+from edge.util.text_utils import without_advice
 from edge.util.units import MIB
 
 POLL_TIMEOUT = 20.0  # seconds of one long poll
@@ -78,6 +79,8 @@ class DeviceStream:
         """Start the threads that receive frames from the hub and post frames to it."""
         self._channel = sealed
         self._transport = transport
+        self.if_interrupted = ""
+        """What goes on if the call ends without an answer; "" if it changes nothing."""
         self._chunks: deque[bytes] = deque()
         self._end: RemoteCallResult | None = None
         self._failure: EdgeError | None = None
@@ -183,12 +186,18 @@ class DeviceStream:
 
     def _raise_error(self) -> None:
         """Raise the error that ended the call, if there was one."""
+        if self._failure is not None and self.if_interrupted:
+            problem = f"{without_advice(str(self._failure))}; {self.if_interrupted}"
+            raise CommandExit(exit_code_for(self._failure), problem) from self._failure
         if self._failure is not None:
             raise self._failure
         if self._end is not None and self._end.reason:
             is_refusal = self._end.reason in PERMISSION_DENIED_REASONS
             code = ExitCode.NOT_ALLOWED if is_refusal else ExitCode.FAILURE
-            raise CommandExit(code, f"{self._transport.node}: {self._end.problem}")
+            problem = f"{self._transport.node}: {self._end.problem}"
+            if self.was_cancelled and self.if_interrupted:
+                problem += f"; {self.if_interrupted}"
+            raise CommandExit(code, problem)
 
     def _start_thread(self, step: Callable[[], None]) -> threading.Thread:
         thread = threading.Thread(target=self._repeat, args=(step,), name="call", daemon=True)

@@ -1,7 +1,8 @@
 """Explains what a failed update means for a deployment's data, and how to go back."""
 
+import math
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -246,6 +247,14 @@ def describe_points(points: UpdatePoints, revision: int, now: float) -> Iterator
         yield f"if the damage is older, go back to {version}: `{versions.promote_command(older)}`"
 
 
+def describe_other_volumes(listing: FleetVolumes, point: PointRow) -> Iterator[str]:
+    """Yield a warning if a restore point has more volumes than the one that its command names."""
+    others = {e.volume for e in listing.restore_points if e.id == point.id} - {point.volume}
+    if others and not point.dropped:
+        names = ", ".join(f"{point.deployment}/{each}" for each in sorted(others))
+        yield f"going back also takes back {names}, and sets aside what was written there since"
+
+
 def replaced_since(listing: FleetVolumes, deployment: Deployment) -> list[str]:
     """Return the IDs of the volume versions that were set aside after a revision was signed.
 
@@ -262,10 +271,33 @@ def rolled_back_services(replicas: Iterable[ReplicaRow], revision: int) -> list[
     return [row for row in services if row.wanted < revision or 0 < row.revision < revision]
 
 
-def describe_health(rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow]) -> str:
+def detection_times(
+    rows: Iterable[ReplicaRow], changed_at: float, revisions: Iterable[Deployment]
+) -> dict[str, float]:
+    """Map each replica that has been healthy since before ``changed_at`` to a time in seconds.
+
+    That is how long its health check needs to notice damage; infinity if it has no check.
+    """
+    checks = {(e.version, w.name): w.health for e in revisions for w in e.workloads}
+    times = {}
+    for row in rows:
+        if row.healthy and row.since < changed_at:
+            check = checks.get((row.revision, row.workload))
+            times[row.slot] = (
+                check.fail_after * max(check.every, check.timeout) + check.timeout
+                if check
+                else math.inf
+            )
+    return times
+
+
+def describe_health(
+    rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow], unchecked: Collection[str]
+) -> str:
     """Return whether the previous revision works, from two samples of its replicas.
 
     One sample is not enough, because a replica in a crash loop is healthy between its crashes.
+    ``unchecked`` are the replicas whose health is from before the failure.
     """
     if not rows:
         return "the previous revision is not running"
@@ -273,11 +305,13 @@ def describe_health(rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow]) -
     offline = join_truncated(sorted({row.node for row in rows if row.state == "unknown"}))
     if not online:
         return f"the state of the previous revision on {offline} is unknown"
-    health = _describe_online_health(online, earlier)
+    health = _describe_online_health(online, earlier, unchecked)
     return f"{health}; its state on {offline} is unknown" if offline else health
 
 
-def _describe_online_health(rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow]) -> str:
+def _describe_online_health(
+    rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow], unchecked: Collection[str]
+) -> str:
     revision = max(min(row.wanted, row.revision or row.wanted) for row in rows)
     steady = {(row.slot, row.node, row.since) for row in earlier if row.healthy}
     if down := [e for e in rows if not e.healthy or e.revision > revision or is_stopped(e)]:
@@ -289,4 +323,7 @@ def _describe_online_health(rows: Sequence[ReplicaRow], earlier: Iterable[Replic
         return f"revision {revision} is up at the moment, after {pluralise(restarts, 'restart')}"
     if any((row.slot, row.node, row.since) not in steady for row in rows):
         return f"revision {revision} has only just started, and may still fail"
+    if names := join_truncated(sorted({e.workload for e in rows if e.slot in unchecked})):
+        state = f"no health check has confirmed since the failure that {names} still works"
+        return f"revision {revision} is running, but {state}; test it yourself"
     return f"revision {revision} is healthy"

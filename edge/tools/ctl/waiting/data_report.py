@@ -1,6 +1,5 @@
 """Collects the health and the restore points that are reported after a failed update."""
 
-import time
 from collections.abc import Iterator, Sequence
 from functools import partial
 
@@ -12,6 +11,7 @@ from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.model import Workload, control_labels
 from edge.placement import slot_kinds
+from edge.runs import dependencies
 from edge.status import rollout_status
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.remote import fanout, volumes
@@ -27,6 +27,8 @@ from edge.util.text_utils import join_truncated
 POLL_INTERVAL = 2.0
 POINT_TIMEOUT = 20.0
 """Seconds to wait for a restore point, which a standby takes at the first sync after an update."""
+HEALTH_TIMEOUT = 60.0
+"""The most seconds to wait for the health checks of the previous revision."""
 MANUAL_ADVICE = (
     "an operator can list restore points with `edgectl volumes`, and go back to one with"
     " `promote --from`, which sets all later writes aside"
@@ -53,13 +55,14 @@ def describe_failure(
         nodes = []
     if not (writers := failed_update.data_writers(deployment, nodes)):
         return
+    earlier = _fetch_replaced_revisions(fleet, deployment)
     try:
-        rolled_back, health = _check_health(fleet, deployment, may_wait=may_wait)
+        rolled_back, health = _check_health(fleet, deployment, earlier, may_wait=may_wait)
     except EdgeError as error:
         rolled_back = []
         health = f"cannot check the previous revision: {error}"
     affected = writers
-    if earlier := _fetch_replaced_revisions(fleet, deployment):
+    if earlier:
         affected = failed_update.affected_writers(deployment, earlier, writers, rolled_back)
         is_spared = failed_update.has_spared_leaders(deployment, earlier, rolled_back)
         if is_spared and not _may_have_elected(fleet, deployment):
@@ -121,27 +124,46 @@ def _fetch_replaced_revisions(fleet: Fleet, deployment: Deployment) -> list[Depl
 
 
 def _check_health(
-    fleet: Fleet, deployment: Deployment, *, may_wait: bool
+    fleet: Fleet, deployment: Deployment, revisions: Sequence[Deployment], *, may_wait: bool
 ) -> tuple[list[ReplicaRow], str]:
     """Check whether the previous revision works again after a failed update.
 
     Returns the service replicas that are rolled back at the sites which the update reached, and a
-    sentence about their health. With ``may_wait``, this sleeps briefly and looks a second time, to
-    notice a crash loop.
+    sentence about their health. With ``may_wait``, this waits until their health checks would have
+    noticed a crash loop, or data that the update has damaged. ``revisions`` are the previous ones.
     """
     rollout = fleet.hub.get_rollout_with_encrypted_logs(deployment.name)
 
-    def fetch() -> list[ReplicaRow]:
-        replicas: Sequence[ReplicaRow] = fleet.hub.replicas(deployment.name)
+    def fetch_reached() -> Sequence[ReplicaRow]:
+        replicas = fleet.hub.replicas(deployment.name)
         if rollout and rollout.version == deployment.version:
-            replicas = failed_update.at_reached_sites(replicas, rollout)
-        return failed_update.rolled_back_services(replicas, deployment.version)
+            return failed_update.at_reached_sites(replicas, rollout)
+        return replicas
 
-    rows = earlier = fetch()
+    def fetch_services() -> list[ReplicaRow]:
+        return failed_update.rolled_back_services(fetch_reached(), deployment.version)
+
+    reached = fetch_reached()
+    rows = earlier = failed_update.rolled_back_services(reached, deployment.version)
+    jobs = dependencies.run_once_jobs(deployment.workloads)
+    updated = (row for row in reached if row.job is None or row.workload in jobs)
+    changed_at = max([deployment.issued_at, *(row.since for row in updated)])
+    needed = failed_update.detection_times(rows, changed_at, revisions)
+    checked_for = fleet.now() - changed_at
     if rows and may_wait:
-        time.sleep(SETTLE_AFTER_RESTART_SECONDS)
-        rows = fetch()
-    return rows, failed_update.describe_health(rows, earlier)
+        affordable = (each for each in needed.values() if each <= HEALTH_TIMEOUT)
+        checked_for = max([SETTLE_AFTER_RESTART_SECONDS, *affordable])
+        if checked_for > SETTLE_AFTER_RESTART_SECONDS:
+            fleet.ui.print_message(f"checking the previous revision for {checked_for:.0f} s")
+        failure: BestEffort[list[ReplicaRow]] = BestEffort(
+            name="the health checks",
+            is_reached=lambda now: any(e.slot in needed and not e.healthy for e in now),
+            limit=checked_for,
+            min_interval=POLL_INTERVAL,
+        )
+        rows = loop.wait(failure, loop.periodic(fetch_services, can_retry=False))
+    unchecked = {slot for slot, seconds in needed.items() if seconds > checked_for}
+    return rows, failed_update.describe_health(rows, earlier, unchecked)
 
 
 def _describe_recovery(
@@ -177,6 +199,7 @@ def _describe_recovery(
         yield f"{risk}; {advice}"
     for points in units:
         yield from failed_update.describe_points(points, deployment.version, fleet.now())
+        yield from failed_update.describe_other_volumes(listing, points.first)
 
 
 def _began_healthy(fleet: Fleet, deployment: Deployment) -> bool:
@@ -221,8 +244,8 @@ def _find_points(
     )
     listing = loop.wait(points, loop.periodic(fetch, can_retry=False))
     wanted = (each for each in listing.restore_points if each.volume not in failure.untouched)
-    listing = replace(listing, restore_points=tuple(wanted))
-    units = failed_update.find_update_points(listing, deployment, site_by_node)
+    affected = replace(listing, restore_points=tuple(wanted))
+    units = failed_update.find_update_points(affected, deployment, site_by_node)
     return replace(listing, unheard={**listing.unheard, **skipped}), units
 
 

@@ -7,11 +7,12 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from edge.model import Volume, conditions
+from edge.model import Health, Run, Volume, conditions
 from edge.model.replication import CopyStatus, Replicate
-from edge.tools.ctl.fleet.fleet import Fleet
+from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.hub.api import HubClient
 from edge.tools.ctl.remote import call_client, fanout
+from edge.tools.ctl.waiting import data_report
 from tests.support import builders, scripted_site
 from tests.support.scripted_site import COPY, DB, LISTED, data_status, db
 
@@ -28,6 +29,11 @@ def site(tmp_path, monkeypatch, capsysbinary):
         report_primary(made)
         made.report("n2", data=[data_status(role="copy", volumes=("data",))])
         yield made
+
+
+@pytest.fixture
+def empty_site(tmp_path, monkeypatch, capsysbinary):
+    yield from scripted_site.open_site(tmp_path, monkeypatch, capsysbinary)
 
 
 def report_primary(site, data=None, **replica):
@@ -163,11 +169,73 @@ def test_a_failed_update_offers_only_the_volumes_of_the_changed_workload(site):
     for revision in (2, 3):
         workloads = (db(replicate=Replicate(), env={"RELEASE": str(revision)}), queue)
         assert not site.hub.submit(builders.deployment("shop", revision, workloads=workloads))
+        site.confirm_switches()
     point = {**POINT, "revision": 3}
     site.points["n2"] = [point, {**point, "id": "q", "volume": "spool"}]
     report_primary(site, state="failed", healthy=False)
     assert site.run("rollout watch shop") == 6
     assert ("promote shop/data" in site.err, "shop/spool" in site.err) == (True, False)
+
+
+def fail_migration(site, health):
+    """Deploy a job that fails; return a function that reports the old database's health."""
+    database = db(replicate=Replicate(), health=health)
+    job = builders.workload("migrate", run=Run())
+    site.deploy(database, job, together=True)
+    workloads = (replace(database, env={"A": "2"}), job)
+    assert not site.hub.submit(builders.deployment("shop", 2, workloads=workloads, together=True))
+    now = site.revision.issued_at
+
+    def report(*, healthy):
+        replicas = (
+            builders.status(DB, 1, healthy=healthy, since=now - 3600),
+            builders.status("shop/migrate.1", 2, state="failed", healthy=False, since=now),
+        )
+        site.report("n1", DB, data=[data_status(volumes=("data",))], replicas=replicas)
+
+    report(healthy=True)
+    return report
+
+
+def describe_failure(site):
+    with open_fleet() as fleet:
+        return "\n".join(data_report.describe_failure(fleet, site.revision, may_wait=True))
+
+
+@pytest.mark.parametrize("is_damaged", [True, False])
+def test_a_failed_migration_waits_for_the_health_checks_of_the_old_revision(empty_site, is_damaged):
+    site = empty_site
+    report = fail_migration(site, Health(tcp=":80", every=15.0))
+    site.steps += [lambda: None] * 20 + [partial(report, healthy=not is_damaged)]  # after 40 s
+    advice = describe_failure(site)
+    assert ("revision 1 is healthy" in advice) != is_damaged
+    assert ("revision 1 is not healthy" in advice) == is_damaged
+
+
+@pytest.mark.parametrize("health", [None, Health(tcp=":80", every=300.0)], ids=["none", "rare"])
+def test_a_failed_migration_calls_nothing_healthy_that_was_not_checked(empty_site, health):
+    fail_migration(empty_site, health)
+    assert "revision 1 is running" in describe_failure(empty_site)
+
+
+def test_a_failed_update_names_all_volumes_that_its_command_takes_back(site):
+    update(site, env={"RELEASE": "2"})
+    site.points["n2"] = [POINT, {**POINT, "volume": "xrays"}]
+    report_primary(site, state="failed", healthy=False)
+    assert site.run("rollout watch shop") == 6
+    assert ("promote shop/data" in site.err, "shop/xrays" in site.err) == (True, True)
+
+
+def test_a_backup_that_lacks_a_volume_is_refused_before_its_download(empty_site):
+    site = empty_site
+    site.deploy(db(replicate=Replicate(), volumes=(*db().volumes, Volume(source="x", target="/x"))))
+    site.listed = {"n1": [{**LISTED, "used_by": [DB]}]}
+    report_primary(site)
+    site.backups["n1"] = [{"id": "1" * 64, "deployment": "shop", "volumes": ["data"]}]
+    promote = "volumes promote shop/data --from 11111111 --yes --timeout 20s"
+    assert (site.run(promote), site.calls) == (1, [])
+    site.steps += [lambda: report_primary(site, since=13)]
+    assert site.run(f"{promote} --empty") == 0
 
 
 def test_a_failed_update_keeps_its_exit_code_without_a_usable_key(site, monkeypatch):
@@ -182,6 +250,7 @@ def test_promotion_on_a_named_standby_lists_every_volume_that_it_replaces(site):
     volumes = (*db().volumes, Volume(source="logs", target="/logs"))
     workload = replace(db(replicate=Replicate()), volumes=volumes)
     assert not site.hub.submit(builders.deployment("shop", 2, workloads=(workload,)))
+    site.confirm_switches()
     report_primary(site)
     site.points["n2"].append({**POINT, "volume": "logs"})
     assert site.run(f"volumes promote shop/data@n2 --from {first_id(site)}") != 0
