@@ -15,8 +15,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
-from edge.errors import ConfigError, EdgeError, TrustError, WireError
+from edge.errors import ConfigError, EdgeError, RuntimeFailure, TrustError, Unreachable, WireError
 from edge.events import audit
+from edge.model import sickness
 from edge.remote import bodies, frames, handshake, permission
 from edge.remote.channel import RemoteCallChannel, RemoteCallResult
 from edge.remote.frames import RemoteCallFrame
@@ -206,7 +207,7 @@ class CallDispatcher(OptionalService):
             async with run_in_background(self._enforce_access(call)):
                 await handler.serve(call, stream)
         except (EdgeError, OSError) as error:
-            return RemoteCallResult(reason=_reason(error), problem=str(error))
+            return RemoteCallResult(reason=_reason(error), problem=self._explain(error))
         except Exception as error:  # noqa: BLE001 - one call must not end the daemon
             self.context.agent.emit_event("failed", "call", f"{type(error).__name__}: {error}")
             problem = (
@@ -214,6 +215,14 @@ class CallDispatcher(OptionalService):
             )
             return RemoteCallResult(reason="defect", problem=problem)
         return RemoteCallResult()
+
+    def _explain(self, error: EdgeError | OSError) -> str:
+        """Return an error's message, with the device's sickness if that may be its cause."""
+        if not isinstance(error, Unreachable | RuntimeFailure | OSError):
+            return str(error)
+        if problem := sickness.find_problem(self.context.agent.problems.current()):
+            return f"the device is sick: {problem.summary} ({error}); {problem.advice}"
+        return str(error)
 
     def _check_audit_record(self, allowed: VerifiedCommand, digest: bytes) -> None:
         """Refuse a command that its operator described to the hub as something else."""

@@ -3,12 +3,13 @@
 The tests share one lab and run in order.
 """
 
+import subprocess
+import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support import restic
+from tests.support import programs, restic
 from tests.support.labs import wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -75,19 +76,19 @@ def list_files(lab):
 
 
 def test_a_promotion_that_fails_during_the_download_changes_nothing(lab, server, promote):
-    def is_downloading():
-        return "restore" in lab.run("n1", "podman ps --no-trunc --format '{{.Command}}'")
-
-    with ThreadPoolExecutor() as pool, server.suspended():
-        command = pool.submit(lab.edgectl, *promote, code=5)
-        wait(is_downloading, "the download")
-        time.sleep(4)  # the hub keeps a call that has only just started
+    words = [sys.executable, "-m", programs.EDGECTL, *promote]
+    with (
+        server.suspended(),
+        subprocess.Popen(words, env=lab.environment, stderr=subprocess.PIPE, text=True) as command,
+    ):
+        assert any("downloading" in line for line in command.stderr)
+        time.sleep(8)  # the hub keeps a call that has only just started
         lab.lab("kill", "broker")
         lab.lab("boot", "broker")
-        command.result()
-    wait(lambda: not is_downloading(), "the end of the download")
+        print(command.stderr.read())
+    assert command.returncode == 5
     wait(lambda: not lab.rows("volumes")["unheard"], "the device")
-    time.sleep(15)  # for a swap that must not happen
+    time.sleep(40)  # for the download, and a swap that must not happen
     assert "later" in list_files(lab)
     assert [each["state"] for each in lab.rows("volumes")["volumes"]].count("diverged") == 0
 

@@ -198,3 +198,42 @@ def test_a_standby_is_not_called_offline_just_after_a_restart_of_the_hub(world, 
     world.run_for(1)
     output = output_of(world, command.format(primary, standby))
     assert ("offline" in output, "warning: db" in output) == (False, False), output
+
+
+@TWO_SITES
+def test_a_job_for_an_offline_site_waits_for_it(world):
+    world.nodes["n3"].cut_power()
+    job = {"image": SERVICE["image"], "every": "site", "run": {}}
+    assert deploy(world.run_for(60), {"fix": job}, sites=["b"]) == ExitCode.OK, last_output(world)
+    assert "partly deployed" in last_output(world)
+    world.nodes["n3"].boot()
+    assert [each.node for each in world.run_for(90).container_runs] == ["n3"]
+
+
+@TWO_SITES
+def test_single_devices_and_prepared_sites_are_warned_of_once(world):
+    def deploy_build(build, *sites):
+        workloads = {"db": DB | {"env": {"BUILD": build}}}
+        assert deploy(world.run_for(20), workloads, sites=["a", "b", *sites]) == ExitCode.OK
+        return commands.warnings(world)
+
+    for build, is_first in (("1", True), ("2", False)):
+        warnings = deploy_build(build, "later")
+        assert ("site b can hold" in warnings, "later" in warnings) == (is_first, is_first)
+    assert "typo" in deploy_build("3", "later", "typo")
+    assert "site b can hold" in output_of(world, "plan shop.toml -o wide")
+
+
+@TWO_SITES
+def test_a_site_whose_devices_are_revoked_is_not_unknown(world):
+    output_of(world, "node revoke n3 --yes")
+    output = output_of(world, "secret generate shop/password --site b --yes")
+    assert ("revoked" in output, "no site" in output) == (True, False)
+
+
+@TWO_SITES
+def test_the_hold_of_a_revoked_site_refuses_no_deploy(world):
+    assert deploy(world, {"db": DB, "web": WEB}) == ExitCode.OK
+    output_of(world, "rollout hold shop --site b --yes")
+    output_of(world, "node revoke n3 --yes")
+    assert deploy(world.run_for(20), {"db": DB | NEW_IMAGE}) == ExitCode.OK, last_output(world)

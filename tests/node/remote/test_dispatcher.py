@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from edge import documents
-from edge.errors import WireError
+from edge.errors import Unreachable, WireError
 from edge.events import audit
-from edge.model import conditions
+from edge.model import conditions, sickness
 from edge.remote import frames, handshake
 from edge.remote.channel import RemoteCallChannel, RemoteCallResult
 from edge.remote.handshake import EphemeralKey
@@ -58,6 +58,15 @@ async def test_runs_and_logs_a_signed_command(target, dispatcher):
     assert target.stops[0].container == CONTAINER.id
     events = [each for each in target.agent.journal.events if each.kind == "called"]
     assert [(e.subject, e.text) for e in events] == [(SLOT, "restart, signed by operator")]
+
+
+async def test_a_sick_device_names_its_sickness_when_podman_times_out(target, dispatcher):
+    problem = sickness.describe(sickness.Cause.READ_ONLY_DISK, "n1")
+    target.agent.problems.report(problem.kind, problem.summary, problem.advice)
+    handler = HandlerSpec(serve=mock.AsyncMock(side_effect=Unreachable("timed out")))
+    with mock.patch("node.remote.dispatcher.HANDLERS", {"restart": handler}):
+        caller = await start_call(target, dispatcher)
+        assert problem.summary in (await caller.wait_for_end()).problem
 
 
 async def test_ignores_a_replayed_command(target, dispatcher):

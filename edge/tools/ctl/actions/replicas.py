@@ -122,6 +122,24 @@ def _without_idle_jobs(fleet: Fleet, rows: Sequence[ReplicaRow]) -> tuple[Replic
     return tuple(each for each in rows if each.slot not in idle)
 
 
+def restart_replicas(fleet: Fleet, rows: Sequence[ReplicaRow], *, recreate: bool) -> None:
+    """Restart replicas one at a time; skip those on offline devices, and raise at the end."""
+    offline = {each.name for each in fleet.snapshot.nodes() if not each.reporting}
+    skipped = [row for row in rows if row.node in offline]
+    if len(skipped) == len(rows):  # the hub may only lack their reports, so try
+        skipped = []
+    for row in rows:
+        if row not in skipped:
+            submit_restart(fleet, row, recreate=recreate)
+    if skipped:
+        slots = join_truncated(row.slot for row in skipped)
+        devices = join_truncated(sorted({row.node for row in skipped}))
+        problem = f"restarted all but {slots}; offline: {devices}"
+        raise CommandExit(
+            ExitCode.UNREACHABLE, f"{problem}; name those replicas once they are back"
+        )
+
+
 def submit_restart(fleet: Fleet, row: ReplicaRow, *, recreate: bool) -> None:
     """Restart a replica; raise unless it becomes healthy."""
     is_copy = conditions.find(row, conditions.ROLE) is not None

@@ -21,11 +21,12 @@ def restart(opts: GlobalOptions, workload: str, site: str, *, recreate: bool) ->
 
     WORKLOAD is a deployment (web), a workload (web/nginx) or a replica (web/nginx.2).
     Waits until each replica is healthy, and stops with exit code 1 at one that keeps failing.
+    Replicas on offline devices are skipped, and the exit code is then 5.
     With --site alone, restarts all services at that site. A deployment's or site's jobs are
     skipped; start those with `edgectl run`.
     """
     if not (workload or site):
         raise click.UsageError("name a workload, or a site with --site")
     with open_fleet(opts.context) as fleet:
-        for row in replicas.prepare_restart(fleet, workload, site, recreate=recreate):
-            replicas.submit_restart(fleet, row, recreate=recreate)
+        rows = replicas.prepare_restart(fleet, workload, site, recreate=recreate)
+        replicas.restart_replicas(fleet, rows, recreate=recreate)

@@ -275,6 +275,9 @@ def _select_values(fleet: Fleet, selector: ValueSelector, *, is_waiting: bool = 
         if "*" not in pattern and pattern not in known:
             problem = f"there is no {targets.TARGET_NOUNS[selector.per]} {pattern!r} yet"
             hint = _suggestion(pattern, known)
+            if selector.per == "site" and any(e.site == pattern for e in fleet.snapshot.nodes()):
+                problem = f"all devices of site {pattern} are revoked"
+                hint = "; a replacement gets the value"
             if is_waiting:
                 advice = hint or "; to set its value in advance, omit --wait and --timeout"
                 raise CommandExit(ExitCode.NOT_FOUND, f"cannot wait: {problem}{advice}")

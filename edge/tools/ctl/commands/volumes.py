@@ -65,8 +65,9 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...], site: str) -> No
         if site and not at_site:
             raise not_found(f"cannot list the volumes of site {site}: all its devices are revoked")
         listing = volumes.list_volumes(fleet, nodes or at_site, has_sizes=True)
+        site_by_node = {each.name: each.site for each in fleet.snapshot.nodes()}
     shown = listing if nodes else table.with_newest_backups(listing)
-    text = table.format_volumes(shown, fleet.now())
+    text = table.format_volumes(shown, fleet.now(), site_by_node)
     if hidden := len(listing.backups) - len(shown.backups):
         text += f"\n{pluralise(hidden, 'older backup')} not shown; --on NODE lists all"
     opts.print_result(listing, text)

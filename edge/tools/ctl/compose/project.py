@@ -13,6 +13,7 @@ from edge.manifest.drafts import LocalFolder
 from edge.manifest.line_numbers import KeyPath
 from edge.manifest.swarm import SwarmPlacement
 from edge.tools.ctl.compose import (
+    advice,
     backup_exclusions,
     diagnostics,
     extension,
@@ -122,7 +123,7 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
         steps = _parse_path(error.path)
         for length in range(len(steps), 0, -1):
             if (origin := self.origins.get(steps[:length])) is not None:
-                return origin.error(error.problem)
+                return origin.error(advice.to_yaml(error.problem))
         return error
 
 

@@ -13,7 +13,7 @@ from edge.errors import ConfigError, ManifestError
 from edge.manifest import Manifest
 from edge.placement import volumes
 from edge.rollout.shapes import WHOLE, Wave
-from edge.tools.ctl.compose import privileges
+from edge.tools.ctl.compose import advice, privileges
 from edge.tools.ctl.compose.selection import NODE_LABEL, ComposeOptions
 from edge.tools.ctl.deploy.fitting import (
     changed_defaults,
@@ -98,7 +98,7 @@ def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
         notices += new_notices
         for notice in new_notices:
             if notice.kind == "message":  # now, because it may explain a question or an error
-                fleet.ui.print_message(notice.text)
+                fleet.ui.print_message(_in_file_syntax(request, notice.text))
     request, draft = _prepare_manifest(fleet, request)
     if not request.is_dry:  # a plan has the same text as a warning
         seed_plan.check_outgrown_mounts(draft.plan, draft.impact_input, request.local_folders)
@@ -180,7 +180,7 @@ def _check_draft(
     )
     if not problem:
         return draft
-    problem = f"cannot deploy {request.name}: {problem}"
+    problem = f"cannot deploy {request.name}: {_in_file_syntax(request, problem)}"
     if not request.is_dry or (leader_problem and is_manifest):
         raise ConfigError(problem)
     return _with_warnings(draft, [problem])
@@ -210,8 +210,12 @@ def _file_problem(
     voters = failover_modes.count_voters(request, draft.before, planned.failover.inputs)
     problem = failover_modes.find_problem(request, draft.impact_input.image_volumes, voters)
     if problem and not request.is_dry:  # only this type of error is printed on several lines
-        raise ManifestError(f"cannot deploy {request.name}: {problem}")
+        raise ManifestError(f"cannot deploy {request.name}: {_in_file_syntax(request, problem)}")
     return problem
+
+
+def _in_file_syntax(request: DeployRequest, message: str) -> str:
+    return advice.to_yaml(message) if request.is_compose else message
 
 
 def _remount_problem(draft: PreparedDeploy, *, is_manifest: bool) -> str:

@@ -35,6 +35,7 @@ def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
         )
         names = ", ".join(draft.plan.hopeless)
         problem = f"{names} would run nowhere: {reasons}; nothing was signed"
+        problem += "; with `deploy --allow-unplaced`, it waits for a device instead"
         if unapproved := draft.secret_changes.unapproved_devices:
             cause = "devices are not approved to receive its secrets"
             problem = f"{cause} ({approval_prompt.format_approval_advice(unapproved)}); {problem}"

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from edge import trust
 from edge.errors import ConfigError, TrustError
+from edge.secrets import secret_values
 from edge.tools.ctl.fleet import countersigning
 from edge.tools.ctl.fleet.countersigning import Review
 from edge.tools.ctl.fleet.fleet import Fleet
@@ -45,15 +46,28 @@ class Takeover(Struct, frozen=True, kw_only=True):
         yield f"new devices and operators reject what {self.operator} signed:"
         for document in self.documents:
             yield f"  {self.review.describe(document)}"
-        members = self.review.ledger.members
+        groups: dict[tuple[str, str], list[StoredValue]] = {}
         for value in self.values:
-            scope = f"scope {value.scope}" if value.scope else "fleet-wide"
-            devices = sorted(members[e].member.name for e in value.copies if e in members)
-            holders = f", for {', '.join(devices)}" if devices else ""
-            yield f"  {value.title}: version {value.version}, {scope}{holders}"
+            secret, _, _ = secret_values.split_value_name(value.name)
+            groups.setdefault((secret, value.scope), []).append(value)
+        for values in groups.values():
+            yield f"  {self._describe_values(values)}"
         if any(each.stream in self.review.open_tokens for each in self.documents):
             command = f"edgectl operator countersign {self.operator} --close-tokens"
             yield f"If these join files may be in the wrong hands, use `{command}` instead."
+
+    def _describe_values(self, values: Sequence[StoredValue]) -> str:
+        """Describe the values of one secret in one scope, with all devices that can read them."""
+        first = values[0]
+        members = self.review.ledger.members
+        devices = {members[e].member.name for each in values for e in each.copies if e in members}
+        holders = f", for {', '.join(sorted(devices))}" if devices else ""
+        scope = f"scope {first.scope}" if first.scope else "fleet-wide"
+        if len(values) == 1:
+            return f"{first.title}: version {first.version}, {scope}{holders}"
+        secret, _, _ = secret_values.split_value_name(first.name)
+        newest = max(each.version for each in values)
+        return f"secret {secret}: {len(values)} values up to version {newest}, {scope}{holders}"
 
 
 def prepare(fleet: Fleet, operator: str, *, is_yes: bool, keep_tokens: bool | None) -> Takeover:

@@ -181,21 +181,28 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     after = took and f" ({took})"
     if rollout.phase != "promotable":
         healthy = _format_counts(rollout) + after
-        if failed_replicas(rollout):
-            retry = retry_command(rollout.name, rollout.version)
-            return f"warning: {subject} is only partly deployed, {healthy}; retry with `{retry}`"
-        if missing := describe_missing_needs(rollout.units):
-            return f"warning: {subject} is only partly deployed, {healthy}; {missing}"
-        if offline := join_truncated(_outdated_offline_devices(rollout)):
-            return f"warning: {subject} is only partly deployed, {healthy}; not yet on {offline}"
-        unplugged = {e.node for e in rollout.units if e.unverified == UNVERIFIED_HARDWARE}
-        if nodes := join_truncated(sorted(unplugged)):
-            return f"warning: {subject} is only partly deployed, {healthy}; no hardware on {nodes}"
+        if shortfall := _describe_shortfall(rollout):
+            return f"warning: {subject} is only partly deployed, {healthy}; {shortfall}"
         gone = join_truncated(sorted({e.node for e in rollout.units if e.node and not e.online}))
         return f"{subject} deployed, {healthy}" + (f"; offline: {gone}" if gone else "")
     promote = f"`edgectl rollout promote {rollout.name}` switches to it"
     abort = f"`edgectl rollout abort {rollout.name}` removes it"
     return f"{subject} runs beside revision {rollout.fallback}{after}: {promote}, {abort}"
+
+
+def _describe_shortfall(rollout: RolloutView) -> str:
+    """Return why a finished rollout has not reached every replica, or ""."""
+    if failed_replicas(rollout):
+        return f"retry with `{retry_command(rollout.name, rollout.version)}`"
+    if missing := describe_missing_needs(rollout.units):
+        return missing
+    if offline := join_truncated(_outdated_offline_devices(rollout)):
+        return f"not yet on {offline}"
+    unplugged = {e.node for e in rollout.units if e.unverified == UNVERIFIED_HARDWARE}
+    if nodes := join_truncated(sorted(unplugged)):
+        return f"no hardware on {nodes}"
+    unscheduled = join_truncated(each.slot for each in rollout.units if not each.node)
+    return f"no device for {unscheduled}" if unscheduled else ""
 
 
 def unverified_warnings(rollout: RolloutView) -> Iterator[str]:

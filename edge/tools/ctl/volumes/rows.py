@@ -19,7 +19,7 @@ STATE_REASONS = {
     "diverged": "set aside: another version became current",
     "left-behind": "its replica runs without it",
     "unused": "no replica mounts it",
-    "orphaned": "its deployment was deleted",
+    "orphaned": "no deployment has this name; the next one gets it",
 }
 
 

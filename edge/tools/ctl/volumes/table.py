@@ -1,6 +1,7 @@
 """Formats the table of `edgectl volumes`."""
 
 from collections import Counter
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
@@ -9,7 +10,19 @@ from edge.tools.ctl.volumes.rows import BackupRow, FleetVolumes, PointRow, Versi
 from edge.util import units
 from edge.util.text_utils import join_truncated
 
-TITLES = ("VOLUME", "NODE", "ID", "SIZE", "STATE", "TIME (UTC)", "AGE", "USED BY", "SCOPE", "")
+TITLES = (
+    "VOLUME",
+    "NODE",
+    "SITE",
+    "ID",
+    "SIZE",
+    "STATE",
+    "TIME (UTC)",
+    "AGE",
+    "USED BY",
+    "SCOPE",
+    "",
+)
 BACKUPS_SHOWN = 3
 
 
@@ -24,13 +37,17 @@ def with_newest_backups(listing: FleetVolumes) -> FleetVolumes:
     return replace(listing, backups=tuple(newest))
 
 
-def format_volumes(listing: FleetVolumes, now: float) -> str:
-    """Format one line for each version; those of one volume are adjacent, the current one first."""
+def format_volumes(listing: FleetVolumes, now: float, sites: Mapping[str, str] = {}) -> str:
+    """Format one line for each version; those of one volume are adjacent, the current one first.
+
+    ``sites`` has each device's site.
+    """
     scopes = {row.deployment: row.scope for row in listing.volumes}
     lines = (
         (
             f"{row.deployment}/{row.volume}",
             row.node,
+            sites.get(row.node, ""),
             row.id,
             format_volume_size(row),
             _state(row),

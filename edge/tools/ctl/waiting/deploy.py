@@ -17,7 +17,7 @@ from edge.status import leadership, rollout_status, rotation_status
 from edge.tools.ctl.fleet import device_rows
 from edge.tools.ctl.hub.rollout_views import RolloutView
 from edge.tools.ctl.output.exits import ExitCode
-from edge.tools.ctl.rollout import all_at_once, drain_status, outcome, rollout_text
+from edge.tools.ctl.rollout import all_at_once, drain_status, offline_jobs, outcome, rollout_text
 from edge.tools.ctl.waiting import stability
 from edge.tools.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.tools.ctl.waiting.sick_devices import SickDeviceWait
@@ -422,15 +422,24 @@ class Scheduling(RevisionStep, kw_only=True):
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
         status = rows.status
-        if status.unplaced and not self.allow_unplaced:
-            why = join_truncated([e.problem or e.slot for e in status.unplaced], separator="; ")
+        waiting = [
+            each
+            for each in status.unplaced
+            if offline_jobs.awaits_site(self.deployment, each.slot, each.reasons)
+        ]
+        unplaced = [each for each in status.unplaced if each not in waiting]
+        if unplaced and not self.allow_unplaced:
+            why = join_truncated([e.problem or e.slot for e in unplaced], separator="; ")
             why += f"; fix the cause, then check `edgectl ps {status.name}`"
-            if all(each.problem in self.explained for each in status.unplaced):
-                names = join_truncated(each.slot or each.workload for each in status.unplaced)
+            if all(each.problem in self.explained for each in unplaced):
+                names = join_truncated(each.slot or each.workload for each in unplaced)
                 why = f"no device for {names}; fix the cause shown above, or pass --allow-unplaced"
             return Progress("failed", f"cannot schedule all of {status.name}: {why}")
         runs_nowhere = status.unplaced and not any(e.node and e.wanted for e in status.replicas)
-        return Progress("done", notices=[OFFLINE_HINT] if runs_nowhere else [])
+        notices = [OFFLINE_HINT] if runs_nowhere else []
+        if names := join_truncated(each.slot for each in waiting):
+            notices.insert(0, f"  {names} runs when its site reconnects; see `edgectl runs`")
+        return Progress("done", notices=notices)
 
 
 class Election(RevisionStep, kw_only=True):

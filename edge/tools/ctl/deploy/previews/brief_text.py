@@ -74,6 +74,7 @@ def _describe_change(section: SectionDiff) -> str:
 def _without_known_notes(plan: DeployPlan) -> DeployPlan:
     known = plan.known_notes
     old = [each for each in plan.prospects if each.text in known and not each.is_split_warning]
+    warnings = (each for each in plan.warnings if each not in known)
     return replace(
         plan,
         notes=tuple(each for each in plan.notes if each not in known),
@@ -81,7 +82,7 @@ def _without_known_notes(plan: DeployPlan) -> DeployPlan:
         call_notes=tuple(each for each in plan.call_notes if each not in known),
         prospects=tuple(each for each in plan.prospects if each.text not in known),
         weakenings=_merge_known_weakenings(plan),
-        warnings=(*plan.warnings, *by_site.truncate_lines(sorted(prediction.merge_warnings(old)))),
+        warnings=(*warnings, *by_site.truncate_lines(sorted(prediction.merge_warnings(old)))),
     )
 
 

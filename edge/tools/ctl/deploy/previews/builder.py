@@ -175,7 +175,7 @@ def _known_notes(
     deployments = {**fleet.snapshot.deployments(), running.name: running}
     policy = network_policy.policy_notes(deployments, deployments, running.name)
     predictions = (each.text for each in plan.prospects)
-    return frozenset((*plan.notes, *plan.call_notes, *plan.weakenings, *policy, *predictions))
+    return plan.known_notes.union(plan.notes, plan.call_notes, plan.weakenings, policy, predictions)
 
 
 def _add_replication(

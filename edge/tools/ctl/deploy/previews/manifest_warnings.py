@@ -1,15 +1,18 @@
 """Adds the warnings and notes that apply only when a file is deployed."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from edge import placement
 from edge.api.nodes import NodeRow
+from edge.documents import Deployment
 from edge.model.substitution import NODE_LABEL
 from edge.names import NodeName, Slot, replica_of, workload_of
+from edge.placement import NodeView
 from edge.status import rotation_status
 from edge.tools.ctl.build import hub_images
+from edge.tools.ctl.compose import advice
 from edge.tools.ctl.deploy.loading.request import DeployNotice, DeployRequest
 from edge.tools.ctl.deploy.previews import (
     busy_replicas,
@@ -39,12 +42,37 @@ def add_manifest_warnings(
     """Return the complete plan of a manifest, including the notices of the fitting steps."""
     plan = _with_undeliverable(draft, fleet.snapshot.nodes())
     plan = replace(plan, warnings=(*_warnings(fleet, request, draft, notices), *plan.warnings))
+    if draft.running:
+        nodes = draft.impact_input.nodes.values()
+        plan = replace(
+            plan, known_notes=plan.known_notes.union(_unknown_names(draft.running, nodes))
+        )
     plan = without_compose_defaults(
         plan, draft.before, draft.deployment, is_compose=request.is_compose
     )
-    return seed_plan.add_seed_notes(
+    plan = seed_plan.add_seed_notes(
         plan, draft.impact_input, request.local_folders, draft.changed_secrets
     )
+    return _with_yaml_advice(plan) if request.is_compose else plan
+
+
+def _with_yaml_advice(plan: DeployPlan) -> DeployPlan:
+    prospects = (
+        replace(e, text=advice.to_yaml(e.text), warning=advice.to_yaml(e.warning))
+        for e in plan.prospects
+    )
+    return replace(
+        plan,
+        notes=tuple(map(advice.to_yaml, plan.notes)),
+        warnings=tuple(map(advice.to_yaml, plan.warnings)),
+        prospects=tuple(prospects),
+        known_notes=plan.known_notes.union(map(advice.to_yaml, plan.known_notes)),
+    )
+
+
+def _unknown_names(deployment: Deployment, nodes: Collection[NodeView]) -> Iterator[str]:
+    yield from value_plan.unknown_name_warnings(deployment, nodes)
+    yield from site_checks.unknown_site_warnings(deployment, nodes)
 
 
 def _warnings(
@@ -62,13 +90,10 @@ def _warnings(
     yield from typos.find_likely_typos(against_running)
     yield from job_files.unloaded_file_warnings(against_running)
     yield from rule_canaries.untested_warnings(draft.deployment)
-    yield from value_plan.unknown_name_warnings(draft.deployment, draft.impact_input.nodes.values())
+    yield from _unknown_names(draft.deployment, draft.impact_input.nodes.values())
     labels = {key for each in draft.impact_input.nodes.values() for key in each.labels}
     yield from (str(warning) for key, warning in request.literal_placeholders if key in labels)
     yield from _stopped_replicas(draft, device_rows.devices_by_replica(rows.replicas, request.name))
-    yield from site_checks.unknown_site_warnings(
-        draft.deployment, draft.impact_input.nodes.values()
-    )
     progress = rotation_status.rotation_progress(request.name, rows.replicas)
     if progress.failed and not draft.changed_secrets:
         yield f"{progress.summary}; run {progress.advice}"

@@ -26,6 +26,7 @@ from edge.tools.ctl.deploy.revisions import overrides
 from edge.tools.ctl.failover.prediction import Prediction
 from edge.tools.ctl.fleet import approval
 from edge.tools.ctl.fleet.missing_labels import find_missing_labels
+from edge.tools.ctl.rollout import offline_jobs
 from edge.util.text_utils import names_by_reason
 
 NO_WORKLOADS: Mapping[Slot, Workload] = frozendict()
@@ -307,7 +308,11 @@ def _kind(node: str, current: str, *, is_same: bool) -> ReplicaChangeKind:
 
 def _unschedulable_workloads(after: Deployment, placed: Placement) -> tuple[str, ...]:
     running = {workload_of(slot) for slot in placed.places}
-    running |= {workload_of(each.slot) for each in placed.unplaced if each.waits_for}
+    running |= {
+        workload_of(each.slot)
+        for each in placed.unplaced
+        if each.waits_for or offline_jobs.awaits_site(after, each.slot, each.reasons)
+    }
     wanted = (each.name for each in after.workloads if slot_kinds.is_active(each))
     return tuple(name for name in wanted if name not in running)
 

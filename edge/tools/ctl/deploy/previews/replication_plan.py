@@ -4,7 +4,7 @@ The device that has the original chooses its standbys itself, so the preview onl
 site has enough suitable devices.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -58,9 +58,13 @@ def add_replication(
     approved: Collection[str],
     networks: Mapping[str, SiteNetwork],
 ) -> DeployPlan:
-    """Return the deploy preview with the effects of `replicate`, and warnings about standbys."""
+    """Return the deploy preview with the effects of `replicate`, and warnings about standbys.
+
+    The warnings about sites with a single device are also known notes, because they last.
+    """
     deployment = inputs.after
     lines: list[Prediction] = []
+    lasting = set(plan.known_notes)
     warnings = list(_ended_replication(inputs))
     for workload in deployment.workloads:
         settings = workload.replicate
@@ -85,14 +89,31 @@ def add_replication(
             texts = _describe(deployment, workload, settings, max(timeouts, default=0.0))
             lines += (Prediction(f"{workload.name}: {text}") for text in texts)
             warnings += _rejoin_warnings(workload)
-        shortages = [text for each in sites if (text := _shortage(deployment, workload, *each))]
-        warnings += shortages[:MAX_SITES_SHOWN]
-        if more := len(shortages[MAX_SITES_SHOWN:]):
-            others = pluralise(more, "more site")
-            warnings.append(f"{workload.name}: too few devices can hold a copy at {others}")
+        alone = [each for each in sites if len(members[each[0]]) == 1]
+        expected_shortages = _describe_shortages(deployment, workload, alone)
+        others = [each for each in sites if len(members[each[0]]) > 1]
+        warnings += _describe_shortages(deployment, workload, others)
+        warnings += expected_shortages
+        lasting.update(expected_shortages)
         if plan.is_new_version:
             warnings += _missing_restore_points(inputs, workload, hosts)
-    return replace(plan, prospects=(*plan.prospects, *lines), warnings=(*plan.warnings, *warnings))
+    return replace(
+        plan,
+        prospects=(*plan.prospects, *lines),
+        warnings=(*plan.warnings, *warnings),
+        known_notes=frozenset(lasting),
+    )
+
+
+def _describe_shortages(
+    deployment: Deployment, workload: Workload, sites: Iterable[tuple[str, Mapping[str, list[str]]]]
+) -> list[str]:
+    shortages = [text for each in sites if (text := _shortage(deployment, workload, *each))]
+    if more := len(shortages[MAX_SITES_SHOWN:]):
+        others = pluralise(more, "more site")
+        summary = f"{workload.name}: too few devices can hold a copy at {others}"
+        return [*shortages[:MAX_SITES_SHOWN], summary]
+    return shortages
 
 
 def _missing_restore_points(

@@ -265,3 +265,11 @@ def test_an_unapproved_device_neither_votes_nor_counts_as_the_third(site):
     assert deploy(site, shop('failover = "strict"\n'))
     assert site.ledger.voters["home"].voters == (DEVICES["n1"].id, DEVICES["n2"].id)
     assert "n3" in site.err
+
+
+@pytest.mark.parametrize("settings", ["replicate: true", "replicate: { every: 1h, max_lag: 1m }"])
+def test_advice_for_a_compose_file_is_in_yaml(site, settings):
+    """The first is refused for the fleet, and the second by the parser."""
+    Path("compose.yaml").write_text(COMPOSE.format(settings, ""))
+    assert site.run("deploy compose.yaml --yes --timeout 1s")
+    assert (': "' in site.err, ' = "' in site.err) == (True, False)

@@ -7,11 +7,13 @@ import click
 import pytest
 
 from edge.api.links import LinkRow
-from edge.tools.ctl.commands import operator
+from edge.tools.ctl.commands import node, operator, root
 from edge.tools.ctl.commands.dashboard import dashboard
 from edge.tools.ctl.fleet import leftovers
 from edge.tools.ctl.fleet.fleet import OPERATOR_KEY_FILE
+from edge.tools.ctl.keys.operator_removal import Takeover
 from edge.tools.ctl.output import terminal
+from edge.tools.ctl.secrets.inventory import StoredValue
 from edge.util.units import DAY
 from tests.support import builders
 from tests.support.builders import NOW
@@ -59,3 +61,17 @@ def test_the_printed_command_grants_the_same_access(row, expected):
     options = dashboard.make_context("dashboard", words[2:]).params
     assert (options["kind"], options["site"], options["series"]) == expected
     assert (options["name"], options["lasts"]) == ("a", 90 * DAY)
+
+
+def test_the_values_of_one_secret_are_listed_in_one_line():
+    names = [*(f"vet/password~c-{number}" for number in range(50)), "vet/token"]
+    values = [StoredValue(name=name, version=1, scope="", copies={}) for name in names]
+    review = SimpleNamespace(ledger=builders.empty_ledger())
+    takeover = Takeover(operator="anna", review=review, documents=(), values=values)
+    _, password, token = takeover.lines()
+    assert ("50" in password, "vet/token" in token) == (True, True)
+
+
+@pytest.mark.parametrize("command", [node.reboot, root.remove])
+def test_commands_that_do_not_ask_accept_yes(command):
+    command.make_context("edgectl", ["n1", "--yes"])

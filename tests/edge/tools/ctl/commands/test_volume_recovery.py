@@ -3,6 +3,7 @@
 import json
 import time
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -309,3 +310,23 @@ def test_a_slow_device_does_not_shift_the_times_of_the_others(site, monkeypatch)
     monkeypatch.setattr(call_client, "open_call", open_call)
     site.run("volumes -o json")
     assert json.loads(site.out)["restore_points"][0]["time"] == now - POINT["age"]
+
+
+def test_the_list_names_each_devices_site(site):
+    assert site.run("volumes") == 0
+    titles, first, *_ = map(str.split, site.out.decode().splitlines())
+    assert first[titles.index("SITE")] == site.settings().site
+
+
+def test_a_restart_goes_on_after_an_offline_device(empty_site):
+    site = empty_site
+    site.deploy(builders.workload("web", every="*"))
+    site.report("n2", "shop/web@n2")
+    nodes = HubClient.nodes
+
+    def with_offline_device(hub):
+        return tuple(replace(each, reporting=each.name != "n1") for each in nodes(hub))
+
+    with patch.object(HubClient, "nodes", with_offline_device):
+        assert site.run("restart shop") == 5
+    assert [node for node, *_ in site.calls] == ["n2", "n3"]
