@@ -224,7 +224,7 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
 
 def format_job_advice(jobs: Iterable[RepeatedJob]) -> str:
     commands = ", then ".join(f"`edgectl run {each.slot}`" for each in jobs)
-    return f"run {commands}, because the restored data may lack that work"
+    return f"run {commands}"
 
 
 def _start_replicas(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -> None:
@@ -264,7 +264,7 @@ def _repeat_jobs(
             pending.remove(job)
     finally:
         if pending:
-            terminal.print_message(f"still to do: {format_job_advice(pending)}")
+            terminal.print_message(f"to complete the restore, {format_job_advice(pending)}")
 
 
 def _request_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> None:

@@ -23,7 +23,7 @@ from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.tools.ctl.remote import data_holders, volumes
 from edge.tools.ctl.remote.data_holders import DataHolder
 from edge.tools.ctl.volumes import leader_copies, restored_jobs, users, versions
-from edge.tools.ctl.volumes.rows import FleetVolumes, VersionRow, VolumeRow
+from edge.tools.ctl.volumes.rows import BackupRow, FleetVolumes, PointRow, VersionRow, VolumeRow
 from edge.tools.ctl.waiting.promotion import PromotionTracker
 from edge.util.text_utils import join_truncated
 
@@ -82,7 +82,7 @@ def prepare_version(
     prepared = _prepare(fleet, replace(request, source=source), unit, problem)
     if not isinstance(row, VolumeRow):
         _require_all_volumes(listing, row, unit, request, problem)
-        prepared = _with_repeated_jobs(prepared, unit, restored_jobs.data_revision(row))
+        prepared = _with_repeated_jobs(prepared, unit, row)
     is_in_place = bool(source.volumes) and all(k == v for k, v in source.volumes.items())
     return replace(
         prepared,
@@ -109,7 +109,7 @@ def replace_volume(fleet: Fleet, archive: Path, name: str, *, is_yes: bool) -> N
         raise CommandExit(ExitCode.FAILURE, f"{problem}: it is not the current version; {advice}")
     request = PromoteVolumeRequest(deployment=volume.deployment, volume=volume.volume)
     prepared = _prepare(fleet, request, unit, problem)
-    prepared = _with_repeated_jobs(prepared, unit, restored_jobs.UNKNOWN_REVISION)
+    prepared = _with_repeated_jobs(prepared, unit, None)
     notes = [f"the data in {row.name} is set aside; it may be newer than {archive}"]
     if others := sorted(unit.volumes - {volume.volume}):
         notes.append(f"the workload's other volumes stay as they are: {join_truncated(others)}")
@@ -229,20 +229,26 @@ def _require_all_volumes(
 
 
 def _with_repeated_jobs(
-    prepared: PreparedPromotion, unit: _Unit, revision: int
+    prepared: PreparedPromotion, unit: _Unit, row: BackupRow | PointRow | None
 ) -> PreparedPromotion:
-    """Add the run-once jobs that have run since ``revision``, which is that of the new data."""
+    """Add the run-once jobs that have run since a version was made; None is an archive.
+
+    A restore point is for undoing a migration, so its jobs are left to the user.
+    """
     if prepared.draft:  # its revision repeats them
         return prepared
     restored = {each.name for each in unit.workloads}
     replicas = unit.status.replicas
+    revision = restored_jobs.data_revision(row)
     jobs = restored_jobs.find_jobs(unit.deployment, restored, revision, replicas, unit.node)
     if not jobs:
         return prepared
-    if prepared.tracker is None:
-        note = f"after `edgectl start`, {volumes_promote.format_job_advice(jobs)}"
+    slots = join_truncated(each.slot for each in jobs)
+    if prepared.tracker is None or isinstance(row, PointRow):
+        advice = f"if the workloads need that, {volumes_promote.format_job_advice(jobs)}"
+        note = f"warning: this data may lack the work of job {slots}; {advice} afterwards"
         return replace(prepared, notes=(*prepared.notes, note))
-    note = f"job {join_truncated(each.slot for each in jobs)} runs again on the restored data"
+    note = f"job {slots} runs again on the restored data"
     return replace(prepared, notes=(*prepared.notes, note), jobs=jobs)
 
 

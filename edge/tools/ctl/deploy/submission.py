@@ -35,7 +35,7 @@ def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
         )
         names = ", ".join(draft.plan.hopeless)
         problem = f"{names} would run nowhere: {reasons}; nothing was signed"
-        problem += "; with `deploy --allow-unplaced`, it waits for a device instead"
+        problem += ", but with `deploy --allow-unplaced` it waits for a device"
         if unapproved := draft.secret_changes.unapproved_devices:
             cause = "devices are not approved to receive its secrets"
             problem = f"{cause} ({approval_prompt.format_approval_advice(unapproved)}); {problem}"

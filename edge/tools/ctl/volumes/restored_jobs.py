@@ -21,11 +21,11 @@ class RepeatedJob(Struct, frozen=True, kw_only=True):
     """The workloads that must be healthy first."""
 
 
-def data_revision(row: BackupRow | PointRow) -> int:
-    """Return the last revision whose jobs can have run on the data of a version."""
+def data_revision(row: BackupRow | PointRow | None) -> int:
+    """Return the last revision whose jobs can have run on a version; None is an archive."""
     if isinstance(row, BackupRow):
         return row.revision
-    return row.revision - 1 if row.before == "update" else UNKNOWN_REVISION
+    return row.revision - 1 if row and row.before == "update" else UNKNOWN_REVISION
 
 
 def find_jobs(

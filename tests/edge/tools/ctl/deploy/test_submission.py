@@ -196,7 +196,7 @@ def test_error_shortens_a_long_list_of_reasons():
             draft(hopeless=("web",), unplaced_summary=many), allow_unplaced=False
         )
     message = str(caught.value)
-    assert message.endswith("2; and 997 more; nothing was signed")
+    assert "2; and 997 more; nothing was signed" in message
 
 
 def compose_draft(now="", nodes=("n1", "n2"), **fields):
