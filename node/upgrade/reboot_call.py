@@ -66,6 +66,7 @@ async def serve(
         agent = failover.agent
         text = f"refused reboot of {call.operators}: {error}"
         agent.emit_event("refused", agent.device.name, text)
+        call.context.require_report()
         raise
 
 

@@ -82,12 +82,12 @@ def test_a_promotion_that_fails_during_the_download_changes_nothing(lab, server,
         subprocess.Popen(words, env=lab.environment, stderr=subprocess.PIPE, text=True) as command,
     ):
         assert any("downloading" in line for line in command.stderr)
-        time.sleep(8)  # the hub keeps a call that has only just started
-        lab.lab("kill", "broker")
-        lab.lab("boot", "broker")
+        time.sleep(8)  # until the device has the request
+        lab.lab("kill", "hub")
         print(command.stderr.read())
+    lab.lab("boot", "hub")
     assert command.returncode == 5
-    wait(lambda: not lab.rows("volumes")["unheard"], "the device")
+    wait(lambda: lab.edgectl("exec", "vet/db", "--", "true", code=None).returncode == 0, "n1")
     time.sleep(40)  # for the download, and a swap that must not happen
     assert "later" in list_files(lab)
     assert [each["state"] for each in lab.rows("volumes")["volumes"]].count("diverged") == 0

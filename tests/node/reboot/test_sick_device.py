@@ -100,7 +100,8 @@ class Device:
         async def send(line):
             lines.append(line)
 
-        call = SimpleNamespace(decode_body=lambda _: request, operators="ada")
+        context = SimpleNamespace(require_report=lambda: None)
+        call = SimpleNamespace(decode_body=lambda _: request, operators="ada", context=context)
         stream = SimpleNamespace(send=send)
         prober = SimpleNamespace(probe=self._probe)
         serving = asyncio.create_task(

@@ -1,6 +1,6 @@
 """Recognises the run-once jobs that only wait for an offline site, which is no failure."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable
 
 from edge.documents import Deployment
 from edge.names import workload_of
@@ -8,7 +8,7 @@ from edge.placement.filters import NOT_HEARD_FROM
 from edge.runs import dependencies
 
 
-def awaits_site(deployment: Deployment, slot: str, reasons: Mapping[str, str]) -> bool:
+def awaits_site(deployment: Deployment, slot: str, reasons: Iterable[str]) -> bool:
     """Return whether an unscheduled replica is a site's run-once job that an offline device fits.
 
     ``reasons`` says for each device why the replica cannot run there. Unlike a job for each device,
@@ -18,4 +18,4 @@ def awaits_site(deployment: Deployment, slot: str, reasons: Mapping[str, str]) -
     workloads = deployment.workloads_by_name
     if name not in workloads or workloads[name].every != "site":
         return False
-    return NOT_HEARD_FROM in reasons.values() and dependencies.is_run_once_job(name, workloads)
+    return NOT_HEARD_FROM in reasons and dependencies.is_run_once_job(name, workloads)

@@ -425,7 +425,7 @@ class Scheduling(RevisionStep, kw_only=True):
         waiting = [
             each
             for each in status.unplaced
-            if offline_jobs.awaits_site(self.deployment, each.slot, each.reasons)
+            if offline_jobs.awaits_site(self.deployment, each.slot, each.reasons.values())
         ]
         unplaced = [each for each in status.unplaced if each not in waiting]
         if unplaced and not self.allow_unplaced:

@@ -311,7 +311,7 @@ def _unschedulable_workloads(after: Deployment, placed: Placement) -> tuple[str,
     running |= {
         workload_of(each.slot)
         for each in placed.unplaced
-        if each.waits_for or offline_jobs.awaits_site(after, each.slot, each.reasons)
+        if each.waits_for or offline_jobs.awaits_site(after, each.slot, each.reasons.values())
     }
     wanted = (each.name for each in after.workloads if slot_kinds.is_active(each))
     return tuple(name for name in wanted if name not in running)
