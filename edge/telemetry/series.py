@@ -26,6 +26,8 @@ READING_LEAD_MAX = 10 * MINUTE
 """How far a reading's time may be in the future."""
 STALE_WINDOWS_MIN = 3
 """A value stays current for at least this many windows, whatever ``stale_after`` says."""
+BOUNDARY_TOLERANCE = MINUTE
+"""A counter's reading this close to the start of an hour or day is the reading at that start."""
 _SHORTENED_NAME = re.compile(r"(.+)~([0-9a-f]{8})~(.*)")
 
 BatchId = Annotated[str, Meta(max_length=32)]
@@ -61,6 +63,16 @@ class SeriesPoint(NamedTuple):
     """Whether the time is an estimate, because the device never learnt the time in that boot."""
 
 
+class ReadingTimes(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
+    """When a counter was read, in seconds after the start of a window."""
+
+    last: int
+    first: int | None = None
+    """The window's first reading, or the one at local midnight; null if that is the last one."""
+    first_value: float | None = None
+    """That reading's value; null if it is the window's minimum."""
+
+
 class BatchSeries(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The points of one series in a batch."""
 
@@ -69,6 +81,8 @@ class BatchSeries(Struct, frozen=True, kw_only=True, omit_defaults=True):
     name: str
     points: tuple[tuple[int, float, float, float], ...]
     """Seconds after the batch's ``at``, then the minimum, the last value and the maximum."""
+    times: tuple[ReadingTimes, ...] = ()
+    """For a counter, one for each point."""
     retained: tuple[int, ...] = ()
     """The offsets of the points that come only from retained MQTT messages.
 
@@ -116,6 +130,8 @@ class StoredBatches(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     ids: tuple[BatchId, ...]
     now: float
+    utc_offset: int = 0
+    """Seconds by which the site's time zone is ahead of UTC, so that the device knows midnight."""
 
 
 class SkippedTopic(Struct, frozen=True):

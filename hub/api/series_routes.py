@@ -17,8 +17,8 @@ from hub.api.openapi import Route, query_param
 from hub.api.permissions import Access
 from hub.intake.writer import StateWriter
 from hub.readings import total_tables
+from hub.readings.increases import DeletedRange
 from hub.readings.records import StoredSeries
-from hub.readings.totals import DeletedRange
 
 SERIES_PAGE_MAX = 1000
 POINTS_PAGE_MAX = 5000

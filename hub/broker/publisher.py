@@ -21,7 +21,6 @@ from edge.documents import schemas
 from edge.mqtt.events import PublishResult
 from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
-from edge.telemetry.series import StoredBatches
 from edge.util.async_events import wait_for_event
 from edge.util.units import MIB
 from hub.broker import messages, site_messages
@@ -125,7 +124,7 @@ class Publisher:
             for node in list(series.answers):
                 topic = topics.stored(fleet, NodeName(node))
                 ids = tuple(series.answers.pop(node))
-                answer = StoredBatches(ids=ids, now=round(self._writer.clock(), 2))
+                answer = series.build_answer(node, ids)
                 payload = msgspec.json.encode(answer)
                 self._count(topic, payload)
                 # At QoS 1 the broker would queue it, and deliver an outdated time.

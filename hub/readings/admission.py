@@ -11,6 +11,7 @@ from msgspec import Struct, field
 from edge import names
 from edge.telemetry import crossings, sources
 from edge.telemetry.keys import CUSTOM_METRIC_PATTERN
+from edge.telemetry.metric_units import is_counter
 from edge.telemetry.series import (
     READING_AGE_MAX,
     READING_LEAD_MAX,
@@ -21,6 +22,7 @@ from edge.telemetry.series import (
 )
 from edge.trust import Ledger
 from edge.util.units import DAY
+from hub.readings.increases import Reading
 from hub.readings.problems import DropReason, HoldReason
 from hub.readings.records import ReceivedPoints
 from hub.store import recovery
@@ -100,6 +102,7 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
                     points=points,
                     retained=frozenset(batch.at + offset for offset in series.retained),
                     crossings=crossings.shift(series.crossings, origin),
+                    readings=_timed_readings(batch, series) if is_counter(series.name) else {},
                     has_never_moved=has_never_moved and "@" in series.of,
                 )
                 verdict.accepted.append(received)
@@ -145,6 +148,19 @@ def _has_never_moved(ledger: Ledger, device: str, recent_sites: set[str]) -> boo
     """
     token = ledger.vouchers.get(ledger.members[device].member.voucher)
     return token is not None and not token.replaces and recent_sites == {token.site}
+
+
+def _timed_readings(batch: SeriesBatch, series: BatchSeries) -> dict[int, list[Reading]]:
+    """Return a counter's readings by the start of their point, without times outside its window."""
+    readings = {}
+    for (offset, low, last, _), times in zip(series.points, series.times, strict=False):
+        start = batch.at + offset
+        if 0 <= times.last < batch.for_s:
+            readings[start] = [Reading(start + times.last, last)]
+            if times.first is not None and 0 <= times.first < times.last:
+                value = low if times.first_value is None else times.first_value
+                readings[start].insert(0, Reading(start + times.first, value))
+    return readings
 
 
 def _has_valid_names(series: BatchSeries) -> bool:

@@ -257,6 +257,9 @@ def _store_points(
     crossed: dict[int, Crossings] = {}
     for new in received:
         for point in new.points:
+            if readings := new.readings.get(point.at):
+                newest_reading = total_tables.add_readings(connection, series.id, point, readings)
+                point = point._replace(last=newest_reading.value)  # noqa: PLW2901 - it may be late
             own = crossings.select(new.crossings, point.at, point.at + point.seconds)
             if tables.insert_point(connection, series.id, point):
                 inserted.add(point.at)

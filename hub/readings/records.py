@@ -17,6 +17,7 @@ from edge.telemetry.series import (
     SeriesPoint,
     hold_time,
 )
+from hub.readings.increases import Reading
 from hub.store.state import FleetView
 
 
@@ -31,6 +32,8 @@ class ReceivedPoints(Struct, frozen=True, kw_only=True, gc=False):
     retained: frozenset[int] = frozenset()
     """The times of the points that come only from retained MQTT messages."""
     crossings: Crossings = {}
+    readings: Mapping[int, Sequence[Reading]] = {}
+    """The start of a counter's point → its readings with known times, oldest first."""
     has_never_moved: bool = False
     """Whether the source is bound to a device whose name has only ever been at this site."""
     series_max: int = DEFAULT_SERIES_MAX

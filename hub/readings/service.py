@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from edge.telemetry.series import (
     SeriesBatch,
     SeriesKey,
     SeriesPoint,
+    StoredBatches,
 )
 from edge.util import decoding
 from edge.util.async_events import wait_for_event
@@ -35,9 +37,9 @@ from hub.readings.batch_queue import BATCHES_PER_DEVICE_MAX, COMMIT_BYTES, Batch
 from hub.readings.clock import ClockGuard
 from hub.readings.database import MetricsDatabase
 from hub.readings.excursion_watch import DeviceUpload
+from hub.readings.increases import DeletedRange
 from hub.readings.problems import IntakeIncidents
 from hub.readings.records import RowCache
-from hub.readings.totals import DeletedRange
 from hub.settings import DEFAULT_METRICS_MAX_SIZE, DEFAULT_METRICS_RETENTION
 from hub.store.state import FleetView, HubState
 
@@ -123,6 +125,16 @@ class SeriesService:
         """Return the name of a site's time zone."""
         zones = time_zones.decode_zones(self._get_metadata(time_zones.TIME_ZONES_DB_KEY))
         return zones.get(site, DEFAULT_ZONE)
+
+    def build_answer(self, node: str, ids: tuple[str, ...]) -> StoredBatches:
+        """Return the message that acknowledges a device's batches."""
+        now = self._clock()
+        ledger = self._get_state().ledger
+        site = ledger.site_of(ledger.names[node]) if node in ledger.names else ""
+        zone = time_zones.load_calendar("day", self.zone(site)).zone
+        offset = datetime.fromtimestamp(now, zone).utcoffset()
+        seconds = int(offset.total_seconds()) if offset else 0
+        return StoredBatches(ids=ids, now=round(now, 2), utc_offset=seconds)
 
     async def totals(
         self, series: int, per: Period, since: float, until: float, limit: int | None = None

@@ -9,8 +9,9 @@ from sqlite3 import Connection
 from edge.api.series import Period, TotalRow
 from edge.util.units import DAY, HOUR
 from hub.readings import tables, time_zones, total_tables, totals
+from hub.readings.increases import DeletedRange
 from hub.readings.total_tables import Counter
-from hub.readings.totals import Calendar, DeletedRange
+from hub.readings.totals import Calendar
 
 DAYS_KEPT = 400
 STORE_INTERVAL = HOUR

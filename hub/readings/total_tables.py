@@ -4,25 +4,33 @@ A commit only marks from when a counter's days are outdated. They are stored lat
 before their points expire. Triggers keep the marks, so that an older release keeps them too.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import chain
 from sqlite3 import Connection
 from typing import NamedTuple
 
+import msgspec
+
 from edge.errors import ConfigError
 from edge.names import COUNTER_MAX
 from edge.telemetry.metric_units import COUNTER_SUFFIX
 from edge.telemetry.series import SeriesKey, SeriesPoint
+from edge.util import decoding
 from edge.util.units import DAY
-from hub.readings import tables, totals
+from hub.readings import increases, tables, totals
+from hub.readings.increases import GLITCH_MAX, CounterPoint, DeletedRange, Increase, Reading
 from hub.readings.records import StoredSeries
-from hub.readings.totals import Calendar, Checkpoint, DeletedRange, Increase, PeriodTotal, Reading
+from hub.readings.totals import Calendar, Checkpoint, PeriodTotal
 
 POINTS_PER_QUERY = 2000
+READINGS_PER_POINT_MAX = 8
+"""A device sends two, but a window may arrive in several parts."""
+PROVISIONAL = 2
+"""The value of ``estimated_at_reading`` for a provisional checkpoint."""
 # A counter outlives its row in `series`. If that is deleted before its newest point has expired,
 # an operator has forgotten the series.
-# Release 0.5.0 takes lasting zeros for a reset. A counter is in `checked_counters` only while its
+# Releases up to 0.6.0 calculate other totals. A counter is in `exact_counters` only while its
 # days were last stored by a later release; otherwise they are calculated again.
 SCHEMA = f"""
 CREATE TABLE IF NOT EXISTS counters (
@@ -42,11 +50,17 @@ CREATE TABLE IF NOT EXISTS deleted_ranges (
     since INTEGER, until INTEGER, new_meter INTEGER,
     PRIMARY KEY (counter, since, until)
 ) WITHOUT ROWID;
-CREATE TABLE IF NOT EXISTS checked_counters (
+CREATE TABLE IF NOT EXISTS counter_readings (
+    bucket INTEGER, series INTEGER, at INTEGER, readings BLOB, PRIMARY KEY (bucket, series, at)
+) WITHOUT ROWID;
+CREATE TRIGGER IF NOT EXISTS counter_readings_deleted AFTER DELETE ON points BEGIN
+    DELETE FROM counter_readings WHERE (bucket, series, at) = (old.bucket, old.series, old.at);
+END;
+CREATE TABLE IF NOT EXISTS exact_counters (
     counter INTEGER PRIMARY KEY REFERENCES counters ON DELETE CASCADE
 );
-CREATE TRIGGER IF NOT EXISTS counter_stored AFTER UPDATE OF zone ON counters BEGIN
-    DELETE FROM checked_counters WHERE counter = new.id;
+CREATE TRIGGER IF NOT EXISTS counter_days_stored AFTER UPDATE OF zone ON counters BEGIN
+    DELETE FROM exact_counters WHERE counter = new.id;
 END;
 CREATE TRIGGER IF NOT EXISTS counter_created AFTER INSERT ON series
 WHEN new.name GLOB '*{COUNTER_SUFFIX}' BEGIN
@@ -75,7 +89,7 @@ CREATE TRIGGER IF NOT EXISTS counter_point_deleted AFTER DELETE ON points BEGIN
 END;
 INSERT OR IGNORE INTO counters (series, source, sensor, name)
 SELECT id, source, sensor, name FROM series WHERE name GLOB '*{COUNTER_SUFFIX}';
-UPDATE counters SET outdated_since = 0 WHERE id NOT IN checked_counters
+UPDATE counters SET outdated_since = 0 WHERE id NOT IN exact_counters
 """  # noqa: S608 - only constants
 _COUNTERS = """
 SELECT counters.id, series, coalesce(site, last_site), zone, outdated_since, expired_until
@@ -115,6 +129,33 @@ def read_counters(connection: Connection) -> list[Counter]:
 def has_counter(connection: Connection, key: SeriesKey) -> bool:
     query = "SELECT 1 FROM counters WHERE (source, sensor, name) = (?, ?, ?)"
     return connection.execute(query, key).fetchone() is not None
+
+
+def add_readings(
+    connection: Connection, series: int, point: SeriesPoint, received: Sequence[Reading]
+) -> Reading:
+    """Store the timed readings of a counter's point, and return the newest one of its window."""
+    stored = _read_readings(connection, series, point)
+    *earlier, newest = map(Reading._make, sorted(dict([*stored, *received]).items()))
+    merged = [*earlier[: READINGS_PER_POINT_MAX - 1], newest]
+    if merged != stored:
+        encoded = msgspec.json.encode([(at - point.at, value) for at, value in merged])
+        row = (point.at // tables.BUCKET_SECONDS, series, point.at, encoded)
+        connection.execute("REPLACE INTO counter_readings VALUES (?, ?, ?, ?)", row)
+        statement = """
+        UPDATE counters SET outdated_since = min(coalesce(outdated_since, :at), :at)
+        WHERE series = :series
+        """
+        connection.execute(statement, {"at": point.at, "series": series})
+    return newest
+
+
+def _read_readings(connection: Connection, series: int, point: SeriesPoint) -> list[Reading]:
+    query = "SELECT readings FROM counter_readings WHERE (bucket, series, at) = (?, ?, ?)"
+    key = (point.at // tables.BUCKET_SECONDS, series, point.at)
+    row = connection.execute(query, key).fetchone()
+    pairs = decoding.try_decode(row[0], list[tuple[int, float]]) if row else None
+    return [Reading(point.at + offset, value) for offset, value in pairs or ()]
 
 
 def oldest_outdated_time(connection: Connection) -> int:
@@ -163,7 +204,7 @@ def read_hours(
         level = None
     points = _read_points(connection, counter, level.at if level else counter.expired_until)
     if level is None:
-        points = totals.skip_leading_zeros(points, _read_expired_value(connection, counter))
+        points = increases.skip_leading_zeros(points, _read_expired_value(connection, counter))
     return totals.sum_periods(_find_increases(connection, counter, points, level), calendar)
 
 
@@ -175,7 +216,7 @@ def store_days(connection: Connection, counter: Counter, calendar: Calendar) -> 
     _replace_days(connection, counter, start, days)
     statement = "UPDATE counters SET outdated_since = NULL, zone = ? WHERE id = ?"
     connection.execute(statement, (calendar.name, counter.id))
-    connection.execute("INSERT INTO checked_counters VALUES (?)", [counter.id])
+    connection.execute("INSERT INTO exact_counters VALUES (?)", [counter.id])
     return sum(day.readings for day in days)
 
 
@@ -189,20 +230,22 @@ def delete_range(
     day.
     """
     since, until, _ = deleted
+    first = next(_read_points(connection, counter, since), None)
+    kept_until = since - 1 if first and first.reading.at == since else since
     tables.delete_range(connection, counter.series, since, until)
     statement = "UPDATE counters SET expired_until = ? WHERE id = ?"  # the trigger has moved it
     connection.execute(statement, (counter.expired_until, counter.id))
     connection.execute("REPLACE INTO deleted_ranges VALUES (?, ?, ?, ?)", (counter.id, *deleted))
     oldest = _find_checkpoint(connection, counter, 0) if counter.expired_until else None
-    if oldest and oldest.checkpoint and since < oldest.checkpoint.reading.at:
+    if oldest and oldest.checkpoint and kept_until < oldest.checkpoint.reading.at:
         _delete_whole_days(connection, counter, calendar, deleted, oldest.end)
         if until <= oldest.end:
             return
         # No checkpoint is left before the range, so the days after it start at their first point.
-        increases = _find_increases(connection, counter, _read_points(connection, counter, until))
-        _replace_days(connection, counter, oldest.end, totals.sum_periods(increases, calendar))
+        later = _find_increases(connection, counter, _read_points(connection, counter, until))
+        _replace_days(connection, counter, oldest.end, totals.sum_periods(later, calendar))
     else:
-        store_days(connection, counter._replace(outdated_since=since), calendar)
+        store_days(connection, counter._replace(outdated_since=kept_until), calendar)
 
 
 def _delete_whole_days(
@@ -249,19 +292,19 @@ def _find_resumable_day(connection: Connection, counter: Counter, until: int) ->
     """Return the stored daily total from which a counter's later totals can be recalculated.
 
     A stored day has a checkpoint: a reading, with the day's total up to it. This normally picks the
-    last checkpoint before ``until``. If the counter falls soon after it, that reading may be a
-    false spike, so an earlier one is used. None means to start at the first point.
+    last checkpoint before ``until``. If the counter falls or jumps soon after it, that reading may
+    be a false spike or dip, so an earlier one is used. None means to start at the first point.
     """
     day = _find_checkpoint(connection, counter, until)
     if day is None or day.checkpoint is None:
         return day
     at, value = day.checkpoint.reading
-    end = at + totals.GLITCH_MAX
+    end = at + GLITCH_MAX
     following = tables.read_points(connection, counter.series, at, end)
     following += tables.read_points(connection, counter.series, end, COUNTER_MAX, limit=1)
-    if all(point.last >= value for point in following):
+    if all(e.last >= value and not increases.is_jump(value, e.last) for e in following):
         return day
-    return _find_checkpoint(connection, counter, min(until, at - int(totals.GLITCH_MAX)))
+    return _find_checkpoint(connection, counter, min(until, at - int(GLITCH_MAX)))
 
 
 def _find_checkpoint(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:
@@ -273,7 +316,8 @@ def _find_checkpoint(connection: Connection, counter: Counter, until: int) -> Pe
     nothing, because the counter's next reading includes the increase.
     """
     days = "SELECT * FROM days WHERE counter = :id AND reading_at"
-    queries = [f"{days} BETWEEN :expired AND :until ORDER BY start DESC LIMIT 1"]
+    is_final = f"estimated_at_reading != {PROVISIONAL}"
+    queries = [f"{days} BETWEEN :expired AND :until AND {is_final} ORDER BY start DESC LIMIT 1"]
     if counter.expired_until:
         queries.append(f"{days} >= :expired ORDER BY start LIMIT 1")
         queries.append(f"{days} IS NOT NULL ORDER BY start DESC LIMIT 1")
@@ -289,22 +333,22 @@ def _calculate_days(
 ) -> Iterator[PeriodTotal]:
     level = None
     if resumed and resumed.checkpoint:
-        level, resumed.value, resumed.is_estimated = resumed.checkpoint
+        level, resumed.value, resumed.is_estimated, _ = resumed.checkpoint
     points = _read_points(connection, counter, level.at if level else 0)
-    increases = _find_increases(connection, counter, points, level)
-    return totals.sum_periods(increases, calendar, resumed)
+    later = _find_increases(connection, counter, points, level)
+    return totals.sum_periods(later, calendar, resumed)
 
 
 def _find_increases(
     connection: Connection,
     counter: Counter,
-    points: Iterable[SeriesPoint],
+    points: Iterable[CounterPoint],
     level: Reading | None = None,
 ) -> Iterator[Increase]:
     query = "SELECT since, until, new_meter FROM deleted_ranges WHERE counter = ? AND until > ?"
     rows = connection.execute(query, (counter.id, level.at if level else 0))
     ranges = [DeletedRange(*row) for row in rows]
-    return totals.mark_deleted(totals.find_increases(points, level), ranges)
+    return increases.mark_deleted(increases.find_increases(points, level), ranges)
 
 
 def _read_expired_value(connection: Connection, counter: Counter) -> float:
@@ -319,13 +363,17 @@ def _read_expired_value(connection: Connection, counter: Counter) -> float:
     return float(row[0]) if row else 0.0
 
 
-def _read_points(connection: Connection, counter: Counter, since: int) -> Iterator[SeriesPoint]:
-    """Yield a counter's points ordered by end time, as windows can overlap after a failover."""
+def _read_points(connection: Connection, counter: Counter, since: int) -> Iterator[CounterPoint]:
+    """Yield a counter's points ordered by last reading, as windows can overlap after a failover."""
     while True:
         points = tables.read_points(
             connection, counter.series, since, COUNTER_MAX, limit=POINTS_PER_QUERY
         )
-        yield from sorted(points, key=lambda point: (point.at + point.seconds, -point.last))
+        timed = (
+            increases.to_counter_point(each, _read_readings(connection, counter.series, each))
+            for each in points
+        )
+        yield from sorted(timed, key=lambda point: (point.reading.at, -point.last))
         if len(points) < POINTS_PER_QUERY:
             return
         since = points[-1].at + 1
@@ -335,7 +383,8 @@ def _to_total(row: _DayRow) -> PeriodTotal:
     _, start, end, zone, value, estimated, at, reading, value_then, estimated_then = row
     total = PeriodTotal(start, end, zone, value, bool(estimated))
     if at is not None:
-        total.checkpoint = Checkpoint(Reading(at, reading), value_then, bool(estimated_then))
+        flags = (bool(estimated_then), estimated_then == PROVISIONAL)
+        total.checkpoint = Checkpoint(Reading(at, reading), value_then, *flags)
     return total
 
 
@@ -343,5 +392,5 @@ def _to_row(counter: Counter, total: PeriodTotal) -> tuple[object, ...]:
     row = (counter.id, total.start, total.end, total.zone, total.value, total.is_estimated)
     if total.checkpoint is None:
         return (*row, None, None, None, None)
-    reading, value, is_estimated = total.checkpoint
-    return (*row, *reading, value, is_estimated)
+    reading, value, is_estimated, is_provisional = total.checkpoint
+    return (*row, *reading, value, PROVISIONAL if is_provisional else is_estimated)

@@ -5,12 +5,13 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from edge.telemetry.metric_units import is_counter
 from edge.telemetry.series import SENSOR_NAME_MAX, SeriesKey, is_sensor_name
 from edge.util.units import DAY, HOUR, MINUTE
 from node.readings import schedule
 from node.readings.schedule import SeriesBudget, SeriesUsage
 from node.readings.store import ReadingStore
-from node.readings.windows import SeriesWindow
+from node.readings.windows import FirstReading, SeriesWindow
 from node.telemetry import custom_metrics
 
 ONE_SECOND_WINDOWS_MAX = 50_000
@@ -213,6 +214,8 @@ class Recorder:
             seconds = 1
         value = float(reading.value)
         window = SeriesWindow(reading.key, at, seconds, value, value, value, boot=boot)
+        if is_counter(reading.key.name):
+            window = replace(window, first=FirstReading(at, value, self._store.utc_offset))
         self._track_window(window)
         return window
 

@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
+from edge.telemetry.metric_units import is_counter
 from edge.telemetry.series import BATCH_MAX_BYTES, SeriesKey
 from edge.util.units import DAY, HOUR
 from node.readings import windows
@@ -28,6 +29,8 @@ SERIES_SYNTAX_BYTES = 44
 POINT_SYNTAX_BYTES = 11
 MEAN_DIGITS = 19
 CROSSING_BYTES = 14
+TIMES_KEY_BYTES = 11
+READING_TIMES_BYTES = 10
 TYPICAL_HEADER_BYTES = 84
 TYPICAL_POINT_BYTES = 26
 
@@ -169,13 +172,13 @@ class SeriesBudget:
 
 
 def header_size(key: SeriesKey) -> int:
-    return SERIES_SYNTAX_BYTES + len("".join(key).encode())
+    return SERIES_SYNTAX_BYTES + len("".join(key).encode()) + TIMES_KEY_BYTES * is_counter(key.name)
 
 
 def point_size(key: SeriesKey, value: float) -> int:
     digits = len(repr(value))
     last = MEAN_DIGITS if windows.aggregation_of(key) == "mean" else digits
-    return POINT_SYNTAX_BYTES + 2 * digits + last
+    return POINT_SYNTAX_BYTES + 2 * digits + last + READING_TIMES_BYTES * is_counter(key.name)
 
 
 def window_length(at: float, newest: range, wanted: int) -> int:

@@ -20,7 +20,7 @@ from edge.telemetry.series import (
     StoredBatches,
 )
 from edge.util import decoding
-from edge.util.units import HOUR, MINUTE
+from edge.util.units import DAY, HOUR, MINUTE
 from node.readings import batches, schedule, windows
 from node.readings.schedule import EXCHANGE_BYTES, SeriesBudget
 from node.readings.spool import SpoolPosition
@@ -155,6 +155,7 @@ class SeriesSender:
         for upload in tuple(self._pending):
             if stored := upload.sizes.keys() & answer.ids:
                 upload.sizes = {k: size for k, size in upload.sizes.items() if k not in stored}
+                self._store.utc_offset = answer.utc_offset % int(DAY)
                 self._store.clock.follow_hub(answer.now, upload.sent_at)
                 self._store.correct_estimated_times(self._budget.schedule.window)
                 if not upload.sizes:

@@ -41,6 +41,7 @@ class BufferHeader(Struct, frozen=True, kw_only=True):
     now: float
     cursor: SpoolPosition
     loss: str
+    utc_offset: int = 0
 
 
 class ReadingStore:
@@ -60,6 +61,8 @@ class ReadingStore:
         header = self._load(has_log=has_log)
         self.loss = header.loss if header else ""
         """Why readings were dropped, or ""."""
+        self.utc_offset = header.utc_offset if header else 0
+        """That of the site's time zone, from the hub's last answer."""
         cursor = header.cursor if header else (0, 0)
         self.spool = ReadingSpool(settings.readings_folder, sources.uptime, cursor)
         if header and has_log and header.boot_id == sources.boot_id:
@@ -199,6 +202,7 @@ class ReadingStore:
             now=self.clock.now(),
             cursor=self.spool.cursor,
             loss=self.loss,
+            utc_offset=self.utc_offset,
         )
         return records.encode_record(header) + records.encode_record(list(buffered))
 

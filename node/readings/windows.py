@@ -1,15 +1,31 @@
 """Aggregates the readings of a series in aligned time windows."""
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.telemetry import crossings, keys
 from edge.telemetry.crossings import Crossings
-from edge.telemetry.series import SeriesKey
+from edge.telemetry.series import BOUNDARY_TOLERANCE, SeriesKey
+from edge.util.units import DAY
 
 WindowId = tuple[SeriesKey, int, int, str]
+
+
+class FirstReading(NamedTuple):
+    """The reading that a counter's window keeps besides its last one, for exact totals."""
+
+    at: float
+    value: float
+    utc_offset: int
+
+    @property
+    def rank(self) -> float:
+        """Return a number that is lowest for a window's reading at local midnight, or its first."""
+        time_of_day = (self.at + self.utc_offset) % DAY
+        return DAY - time_of_day if time_of_day >= DAY - BOUNDARY_TOLERANCE else time_of_day
 
 
 class SeriesWindow(Struct, frozen=True, array_like=True, gc=False):
@@ -28,6 +44,7 @@ class SeriesWindow(Struct, frozen=True, array_like=True, gc=False):
     is_retained: bool = False
     """Whether all its readings come from retained MQTT messages."""
     crossings: Crossings | None = None
+    first: FirstReading | None = None
 
     @property
     def start(self) -> int:
@@ -62,6 +79,8 @@ def correct_time(window: SeriesWindow, correction: float | None, seconds: int) -
         return replace(window, seconds=seconds)
     if window.crossings:
         window = replace(window, crossings=crossings.shift(window.crossings, correction))
+    if first := window.first:
+        window = replace(window, first=first._replace(at=first.at + correction))
     return replace(window, seconds=seconds, at=window.at + correction, boot="")
 
 
@@ -78,4 +97,6 @@ def _merge(first: SeriesWindow, second: SeriesWindow) -> SeriesWindow:
     if first.crossings or second.crossings:
         merged = crossings.merge(first.crossings or {}, second.crossings or {})
         newer = replace(newer, crossings=merged)
+    if candidates := [each.first for each in (first, second) if each.first]:
+        newer = replace(newer, first=min(candidates, key=lambda each: each.rank))
     return replace(newer, low=low, last=last, high=high, count=count, is_retained=is_retained)

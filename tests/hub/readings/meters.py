@@ -1,7 +1,7 @@
 """Builds the readings of meters, and lists their totals."""
 
 from edge.telemetry.series import SeriesPoint
-from hub.readings import totals
+from hub.readings import increases, totals
 from hub.readings.time_zones import load_calendar
 
 HOUR = 3600
@@ -19,7 +19,8 @@ def readings(*values, start=DAY, every=HOUR, seconds=60):
 
 def list_rows(points, per="hour", zone="UTC", since=0, until=None):
     calendar = load_calendar(per, zone)
-    periods = totals.sum_periods(totals.find_increases(points, None), calendar)
+    found = increases.find_increases(map(increases.to_counter_point, points), None)
+    periods = totals.sum_periods(found, calendar)
     until = until or points[-1].at + points[-1].seconds
     return list(totals.list_rows(periods, calendar, since, until))
 

@@ -11,6 +11,7 @@ from edge.telemetry.series import SeriesKey, SeriesPoint
 from edge.util.units import GIB
 from hub.readings import time_zones, total_tables, totals
 from hub.readings.database import MetricsDatabase
+from hub.readings.increases import DeletedRange
 from hub.readings.records import ReceivedPoints
 from hub.readings.total_rollup import TotalsRollup
 from tests.hub.readings.meters import DAY, HOUR, describe, inverter, list_rows, readings
@@ -35,7 +36,7 @@ class Meter:
         self.database.trim(expired_before, GIB)
 
     def forget(self, since, until, *, is_new_meter=False):
-        deleted = totals.DeletedRange(since, until, is_new_meter)
+        deleted = DeletedRange(since, until, is_new_meter)
         self.database.forget_points([1], partial(self.rollup.delete_range, deleted=deleted))
 
     def rows(self, until, per="day", since=0):
@@ -87,8 +88,8 @@ def test_days_are_complete_even_if_points_expire_at_once(meter, seed):
     assert meter.rows(12 * DAY) == list_rows(points, "day", until=12 * DAY)
 
 
-def test_days_that_release_0_5_0_stored_are_calculated_again(tmp_path):
-    """That release took lasting zeros for a reset, and had no table of checked counters."""
+def test_days_that_release_0_6_0_stored_are_calculated_again(tmp_path):
+    """That release counted false jumps, and had no table of exact counters."""
     points = readings(*inverter(4), every=1800)
     with closing(MetricsDatabase(tmp_path)) as database:
         meter = Meter(database)
@@ -97,8 +98,8 @@ def test_days_that_release_0_5_0_stored_are_calculated_again(tmp_path):
         correct = meter.rows(5 * DAY)
         with database.transaction() as connection:
             connection.execute("UPDATE days SET value = value + 8000")
-            connection.execute("DROP TRIGGER counter_stored")
-            connection.execute("DROP TABLE checked_counters")
+            connection.execute("DROP TRIGGER counter_days_stored")
+            connection.execute("DROP TABLE exact_counters")
         assert meter.rows(5 * DAY) != correct
     with closing(MetricsDatabase(tmp_path)) as database:
         assert Meter(database).rows(5 * DAY) == correct
@@ -118,6 +119,22 @@ def test_a_spike_is_taken_out_of_stored_days(meter, start):
     assert {each.value for each in meter.rows(4 * DAY, "hour", since=2 * DAY)} == {6}
     meter.maintain(END)
     assert meter.rows(4 * DAY) == rows
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ([*range(9000, 9045), 0, 0, 0.1, *range(9048, 9145)], [48, 48, 48]),
+        ([0] * 40 + [900] * 20 + list(range(900, 900 + 85 * 20, 20)), [900, 720, 960]),
+    ],
+    ids=["dip", "real-jump"],
+)
+def test_later_readings_decide_about_a_jump_in_a_stored_day(meter, values, expected):
+    points = readings(*values, every=1800)
+    for point in points:
+        meter.store([point])
+        meter.maintain()
+    assert [each.value for each in meter.rows(4 * DAY)] == expected
 
 
 def test_points_wait_for_their_days_unless_the_file_is_far_too_large(meter):
@@ -167,7 +184,7 @@ def test_a_meter_that_returns_after_its_series_expired_continues(meter):
 def test_a_long_window_may_overlap_the_short_ones_of_another_device(meter):
     meter.store(readings(100, 160, 220, seconds=HOUR))
     meter.store(readings(110, 120, 130, start=DAY + 600, every=600))
-    assert describe(meter.rows(DAY + 2 * HOUR, "hour")) == "60 60"
+    assert describe(meter.rows(DAY + 2 * HOUR, "hour")) == "~60 ~60"
 
 
 def test_a_changed_window_is_counted_again(meter):
