@@ -98,7 +98,7 @@ def sum_periods(
                 increase.reading, total.value, total.is_estimated, increase.is_provisional
             )
     if total is not None:
-        total.is_estimated |= covered_until < total.end
+        total.is_estimated |= total.end - covered_until > BOUNDARY_TOLERANCE
         yield total
 
 

@@ -9,14 +9,16 @@ import os
 import shutil
 import socket
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
+from itertools import accumulate, batched
 from zoneinfo import ZoneInfo
 
 import pytest
 
 from tests.support import fake_devices, hubs, programs
+from tests.support.function_calls import restart_as_metered
 from tests.support.labs import wait
 from tests.support.series_batches import encode_batch
 
@@ -78,7 +80,8 @@ class Fleet:
             points = ((at - start, value, value, value) for at, value in part)
             names = {"of": source, "sensors": [sensor], "name": METRIC}
             before = device.received["stored"]
-            batch = encode_batch(*points, **names, at=start, for_s=WINDOW)
+            times = [[0]] * len(part)  # each value is read at the start of the next window
+            batch = encode_batch(*points, **names, times=times, at=start + WINDOW, for_s=WINDOW)
             self.devices.complete(device.send_series(batch))
             self.hub.until("the batch is stored", lambda n=before: device.received["stored"] > n)
 
@@ -165,6 +168,26 @@ def test_a_reset_a_failover_a_late_backlog_and_a_repeat_give_the_right_days(flee
     assert json.loads(table.stdout.splitlines()[0])["total"] == 144
 
 
+def test_forget_lists_and_deletes_the_readings_that_export_lists(fleet):
+    day = ordinary_days(1, newest=1)
+    fleet.send("n1", "boots", curve(midnight(day), midnight(day, 1), 7000))
+    selection = ("energy", "--site", "north", "--sensor", "boots")
+    span = ("--since", f"{day}T15:00", "--until", f"{day}T15:50")
+
+    def export(*words):
+        lines = fleet.hub.edgectl("metrics", "export", *selection, *words).stdout.splitlines()
+        return {(each["time"], each["last"]) for each in csv.DictReader(lines)}
+
+    everything = export()
+    listed = export(*span)
+    preview = fleet.hub.edgectl("metrics", "forget", *selection, *span, code=1).stderr
+    assert export() == everything
+    fleet.hub.edgectl("metrics", "forget", *selection, *span, "--yes")
+    assert everything - export() == listed
+    assert {each for each in everything if each[0] in preview and each[1] in preview} == listed
+    assert {value for _, value in listed} == {str(7090 + number) for number in range(5)}
+
+
 def test_days_outlive_their_points(fleet):
     fleet.restart("1d")
     fleet.wait_for_expiry()
@@ -224,3 +247,41 @@ def test_a_workloads_readings_become_a_daily_total(lab_pool):
         assert (row["date"], row["total"], row["unit"]) == (str(day), "36", "kWh")
         post_readings(lab, [{"at": time.time() - 90, "values": {METRIC: 2000}}])
         wait(lambda: "2000 kWh" in lab.edgectl("metrics").stdout, "the unit", within=180, every=3)
+
+
+def test_a_metered_device_gives_the_difference_of_its_midnight_readings(lab_pool):
+    """In this zone, midnight is in the middle of a window. A restart makes the device send."""
+    zone = ZoneInfo("Asia/Kolkata")
+    day = datetime.now(zone).date() - timedelta(days=3)
+    start = int(datetime(day.year, day.month, day.day, tzinfo=zone).timestamp())
+    with lab_pool.lease(__file__, nodes=1) as lab:
+        lab.edgectl("deploy", lab.manifest("energy", METER), "--yes")
+        (device,) = lab.rows("get", "nodes")
+        lab.edgectl("site", "timezone", device["site"], zone.key)
+
+        def export(*words):
+            result = lab.edgectl("metrics", "export", "--sensor", *words, code=None)
+            return list(csv.DictReader(result.stdout.splitlines()))
+
+        def post_and_restart(readings):
+            def post():
+                with suppress(ConnectionError, FileNotFoundError):  # the daemon is starting
+                    for part in batched(readings, 50, strict=False):
+                        post_readings(lab, part)
+                    return True
+
+            wait(post, "the telemetry socket", within=120, every=2)
+            restart_as_metered(lab, "n1")
+
+        post_and_restart([{"sensor": "first", "at": start, "values": {"temp_c": 1}}])
+        wait(lambda: export("first"), "the device's first upload", within=180, every=3)
+        steps = [0.5] * 96 + [3] * 96
+        readings = [
+            {"sensor": "metered", "at": start + number * 900, "values": {METRIC: value}}
+            for number, value in enumerate(accumulate(steps, initial=10_000))
+        ]
+        post_and_restart(readings)
+        wait(lambda: export("metered"), "the meter's readings", within=180, every=3)
+        assert {each["seconds"] for each in export("metered")} == {str(HOUR)}
+        days = export("metered", "--per", "day", "--since", str(day))[:2]
+        assert [(e["total"], e["estimated"]) for e in days] == [("48", "false"), ("288", "false")]

@@ -153,6 +153,21 @@ def _parse_local_time(text: str) -> float | datetime:
         raise click.BadParameter(f"{text!r} is not a time; {advice}") from None
 
 
+def _parse_age(text: str) -> float:
+    """Return how many seconds ago a time was, for data of sites that may have several zones."""
+    if re.fullmatch(DURATION_PATTERN, text):
+        return DURATION_PARAM.convert(text, None, None)
+    value = _parse_local_time(text)
+    if isinstance(value, datetime) and value.tzinfo is None:
+        advice = f"add an offset, or Z for UTC: {value.isoformat()}Z"
+        raise click.BadParameter(f"{text!r} has no time zone; {advice}")
+    age = time.time() - to_timestamp(value)
+    if age < 0:
+        raise click.BadParameter(f"{text!r} is in the future")
+    return age
+
+
+AGE_PARAM = ParsedParam("time", _parse_age)
 TIME_PARAM = ParsedParam("time", _parse_time)
 LOCAL_TIME_PARAM = ParsedParam("time", _parse_local_time)
 NAME_PARAM = ParsedParam("name", _parse_name)

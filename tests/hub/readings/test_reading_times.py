@@ -39,9 +39,7 @@ class Hub:
         await self.series.commit()
 
     async def send(self, *points, times, at):
-        batch = msgspec.json.decode(encode_batch(*points, name=METRIC, at=at, for_s=HOUR))
-        batch["series"][0]["times"] = times
-        await self.store(msgspec.json.encode(batch))
+        await self.store(encode_batch(*points, name=METRIC, times=times, at=at, for_s=HOUR))
 
     async def days(self, since, count):
         return describe(await self.series.totals(1, "day", since, since + count * DAY))

@@ -10,7 +10,7 @@ from edge.events.query import EventFilter, sort_chronologically
 from edge.tools.ctl.commands.show import LABEL_OPTION, LabelSelectors
 from edge.tools.ctl.fleet import device_rows, sites
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
-from edge.tools.ctl.options import DURATION_PARAM, GlobalOptions, global_options, site_option
+from edge.tools.ctl.options import AGE_PARAM, GlobalOptions, global_options, site_option
 from edge.tools.ctl.output import tables, terminal
 from edge.tools.ctl.waiting import loop
 
@@ -18,7 +18,7 @@ from edge.tools.ctl.waiting import loop
 @click.command()
 @click.option("--follow", "-f", is_flag=True, help="Stream new events until Ctrl-C.")
 @click.option("--after", default="", metavar="ID", help="Only events after this event id.")
-@click.option("--since", type=DURATION_PARAM, help="Only events newer than this, such as 2h.")
+@click.option("--since", type=AGE_PARAM, help="Start at this age or time: 2h, 2027-01-31T14:00Z.")
 @site_option
 @LABEL_OPTION
 @global_options

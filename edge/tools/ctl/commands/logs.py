@@ -56,7 +56,7 @@ def _check_system_options(
 @click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option("--follow", "-f", is_flag=True, help="Stream new lines until Ctrl-C.")
 @click.option(
-    "--since", type=options.DURATION_PARAM, help="Only lines newer than this, such as 5m."
+    "--since", type=options.AGE_PARAM, help="Start at this age or time: 5m, 2027-01-31T14:00Z."
 )
 @click.option(
     "--tail",

@@ -4,7 +4,7 @@ import math
 import re
 import time
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime, tzinfo
+from datetime import datetime, tzinfo
 from typing import NamedTuple
 
 import click
@@ -14,6 +14,7 @@ from edge.telemetry.excursions import matches_pattern
 from edge.telemetry.export import TOTAL_COLUMNS, require_zone, total_record
 from edge.telemetry.metric_units import is_counter
 from edge.tools.ctl import options
+from edge.tools.ctl.commands import metrics_preview
 from edge.tools.ctl.commands.metrics_dry_run import dry_run
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.hub.api import HubClient
@@ -87,7 +88,7 @@ class TimeRange(NamedTuple):
     since: float | datetime | None
     until: float | datetime | None
 
-    def resolve(self, zone: tzinfo = UTC) -> tuple[int, int]:
+    def resolve(self, zone: tzinfo) -> tuple[int, int]:
         """Return the start and end in Unix time."""
         # This clock may be behind.
         until = time.time() + DAY if self.until is None else self.until
@@ -99,9 +100,13 @@ class TimeRange(NamedTuple):
     ) -> dict[str, tuple[int, int]]:
         """Return the range's start and end in Unix time, for each site that occurs in ``rows``.
 
-        Times are interpreted in the site's time zone. ``zones`` maps sites to zone names.
+        Times are interpreted in the site's time zone. ``zones`` maps sites to zone names. Raises a
+        usage error if the range is empty at every site.
         """
-        return {e.site: self.resolve(require_zone(zones.get(e.site, DEFAULT_ZONE))) for e in rows}
+        spans = {e.site: self.resolve(require_zone(zones.get(e.site, DEFAULT_ZONE))) for e in rows}
+        if spans and all(start >= end for start, end in spans.values()):
+            raise click.UsageError(EMPTY_RANGE)
+        return spans
 
 
 @click.group(cls=DefaultCommandGroup)
@@ -110,6 +115,8 @@ def metrics() -> None:
 
     `edgectl metrics [TARGET]` is short for `edgectl metrics list`. TARGET is a deployment, a
     workload such as cold/mqtt, or a source such as cold/mqtt~north.
+
+    A time without an offset is in each site's time zone (`edgectl site timezone`).
     """
 
 
@@ -180,22 +187,21 @@ def export(
     that a spreadsheet would run as a formula gets an apostrophe. With -o json, each window is a
     line of JSON.
 
-    With --per, each line is the increase of a counter, whose name ends in _total. Times, also
-    those of --since and --until, are then in each site's time zone (`edgectl site timezone`).
+    --since and --until are in each site's time zone (`edgectl site timezone`), unless they have an
+    offset. With --per, each line is the increase of a counter, whose name ends in _total, in an
+    hour or day of that zone.
     """
     span = TimeRange(since, until)
-    start, end = span.resolve()
-    if start >= end and not per:
-        raise click.UsageError(EMPTY_RANGE)
     with open_fleet(opts.context) as fleet:
         if per:
             _export_totals(opts, fleet.hub, SeriesSelection(**selection), per, span)
             return
         rows = SeriesSelection(**selection).fetch(fleet.hub)
+        spans = span.resolve_by_site(rows, fleet.hub.list_time_zones())
         if not opts.is_json:
             terminal.write(series.format_csv([series.CSV_COLUMNS]))
         for row in rows:
-            for points in fleet.hub.read_point_pages(row.id, start, end):
+            for points in fleet.hub.read_point_pages(row.id, *spans[row.site]):
                 _write_records(opts, [series.point_record(row, point) for point in points])
 
 
@@ -207,8 +213,6 @@ def _export_totals(
     if not rows:
         raise not_found("no counter matches; --per needs a metric whose name ends in _total")
     spans = span.resolve_by_site(rows, zones)
-    if all(start >= end for start, end in spans.values()):
-        raise click.UsageError(EMPTY_RANGE)
     if not opts.is_json:
         terminal.write(series.format_csv([TOTAL_COLUMNS]))
     for row in rows:
@@ -246,7 +250,7 @@ def forget(
 ) -> None:
     """Delete series with their history and totals, or only the readings in a time range.
 
-    A deleted series appears again with its next reading.
+    It lists what it will delete, and then asks. A series appears again with its next reading.
 
     With --since or --until, times are in each site's time zone (`edgectl site timezone`). A
     counter's increase across the range is spread over it, and marked as estimated. A day whose
@@ -262,6 +266,8 @@ def forget(
         spans = span.resolve_by_site(rows, fleet.hub.list_time_zones()) if has_range else {}
         if any(start >= min(end, time.time()) for start, end in spans.values()):
             raise click.UsageError(EMPTY_RANGE)
+        for line in metrics_preview.describe_deletion(fleet.hub, rows, spans):
+            terminal.print_message(line)
         part = f"the readings {_describe_spans(spans)}" if has_range else "the history"
         sources = sorted({row.source for row in rows})
         subject = f"{part} of {len(rows)} series of {join_truncated(sources)}"

@@ -1,6 +1,7 @@
 """Global options and shared parameter types."""
 
 import json
+import time
 
 import click
 import pytest
@@ -8,6 +9,8 @@ import yaml
 from click.testing import CliRunner
 
 from edge.tools.ctl import options
+from edge.tools.ctl.commands.events import events
+from edge.tools.ctl.commands.logs import logs
 from edge.tools.ctl.options import (
     DURATION_PARAM,
     LIFETIME_PARAM,
@@ -99,3 +102,13 @@ def test_rejects_an_invalid_name_with_the_naming_rule():
     assert NAME_PARAM.convert("store-7", None, None) == "store-7"
     with pytest.raises(click.BadParameter, match="'Store 7' is not a valid name; use"):
         NAME_PARAM.convert("Store 7", None, None)
+
+
+@pytest.mark.parametrize("command", [events, logs])
+def test_since_takes_an_age_or_a_time_whose_zone_is_clear(command):
+    (since,) = (each.type for each in command.params if each.name == "since")
+    assert since("2h") == 7200
+    assert since("2026-01-01T01:00+01:00") == pytest.approx(time.time() - 1_767_225_600, abs=60)
+    for text in ("2026-01-01T01:00", "2026-01-01", "2999-01-01T00:00Z", "yesterday"):
+        with pytest.raises(click.BadParameter):
+            since(text)
