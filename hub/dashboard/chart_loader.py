@@ -25,7 +25,7 @@ from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages import filters, metrics, series_table
 from hub.dashboard.pages.metrics import MetricsSelection
 from hub.dashboard.parts.device_charts import draw_device_charts
-from hub.dashboard.parts.series import sort_by_name
+from hub.dashboard.parts.series import mark_stale, sort_by_name
 from hub.dashboard.parts.times import TimeFormatter
 from hub.dashboard.parts.update_marks import UpdateLog
 from hub.dashboard.redaction import GUEST_QUERY_SUFFIX
@@ -36,6 +36,12 @@ from hub.readings.records import StoredSeries
 from hub.store.database import STORED_EVENTS_MAX
 
 CACHED_SECTIONS_MAX = 16
+CSV_POINTS_MAX = 500_000
+"""`edgectl dashboard` holds a whole download in memory."""
+CSV_POINTS_PER_QUERY = 5000
+"""Keeps each query short, because commits wait for it."""
+UNREACHABLE_STATES = frozenset({"dead", "offline", "relayed"})
+"""A device in one of these states cannot send its readings."""
 LOAD_TIMEOUT = 10.0
 """Seconds after which a page is served without its charts."""
 
@@ -54,7 +60,7 @@ class ChartLoader:
         """Return the series that an operator may see, limited to a link's ``patterns``."""
         may_read = cache(partial(may_read_series, operator, ledger=self._writer.state.ledger))
         is_shared = cache(partial(links.matches_series, patterns))
-        rows = self._writer.series.rows(snapshot.rollouts.fleet, self._writer.clock())
+        rows = self._rows(snapshot)
         return [e for e in rows if may_read(e.source, e.node) and is_shared(e.deployment, e.metric)]
 
     def site_rows(
@@ -62,11 +68,19 @@ class ChartLoader:
     ) -> list[SeriesRow]:
         """Return the series that a site's dashboard link may see."""
         rows = []
-        for row in self._writer.series.rows(snapshot.rollouts.fleet, self._writer.clock()):
+        for row in self._rows(snapshot):
             since = self._readable_since(row) if row.site == site else None
             if since is not None and links.matches_series(series, row.deployment, row.metric):
                 rows.append(replace(row, since=row.since and max(row.since, since)))
         return rows
+
+    def _rows(self, snapshot: DashboardSnapshot) -> list[SeriesRow]:
+        """Return all series. One whose readings cannot reach the hub has no current value."""
+        rows = self._writer.series.rows(snapshot.rollouts.fleet, self._writer.clock())
+        if snapshot.lacks_broker or snapshot.recovering:
+            return list(map(mark_stale, rows))
+        lost = {e.name for e in snapshot.devices.values() if e.state in UNREACHABLE_STATES}
+        return [mark_stale(each) if each.node in lost else each for each in rows]
 
     def select(self, path: str, query: str, rows: Sequence[SeriesRow]) -> MetricsSelection:
         page_filters = filters.parse_page_filters(query)
@@ -90,13 +104,36 @@ class ChartLoader:
         selection = replace(selection, shows_notes=is_operator)
         return await self._load_charts(selection, metrics.in_zone(clock, selection.zone))
 
-    async def read_site_points(
-        self, row: SeriesRow, since: int, until: int, limit: int
-    ) -> list[SeriesPoint]:
-        """Return the raw points of a series from `site_rows`, one query at a time."""
-        read = partial(self._writer.series.points, row.id, until=until, limit=limit)
-        async with self._lock:
-            return await self._read_own(row, since, read)
+    def export_points(self, path: str, query: str, rows: Sequence[SeriesRow]) -> AsyncIterator[str]:
+        """Return, as CSV, the points of all series that a query selects."""
+        selection = self.select(path, query, rows)
+        matches = sort_by_name(selection.filters.select_series(rows))
+        seconds = min(selection.times.range.length, self._writer.series.retention)
+        if not selection.site and sum(seconds / each.window for each in matches) > CSV_POINTS_MAX:
+            problem = (
+                f"the file could have more than {CSV_POINTS_MAX} rows; "
+                "choose fewer series or a shorter range, or use `edgectl metrics export`"
+            )
+            raise RequestError(HTTPStatus.BAD_REQUEST, "too-large", problem)
+        return self._format_points(matches, selection)
+
+    async def _format_points(
+        self, rows: Sequence[SeriesRow], selection: MetricsSelection
+    ) -> AsyncIterator[str]:
+        """Yield the series' points as CSV. A database error aborts the download visibly."""
+        until = selection.times.until
+        limit = CSV_POINTS_PER_QUERY
+        yield export.format_csv([export.CSV_COLUMNS])
+        for row in rows:
+            read = partial(self._writer.series.points, row.id, until=until, limit=limit)
+            since = selection.times.since
+            while since < until:
+                async with self._lock:
+                    points = await (
+                        self._read_own(row, since, read) if selection.site else read(since)
+                    )
+                yield export.format_csv(export.point_record(row, e).values() for e in points)
+                since = until if len(points) < limit else points[-1].at + 1
 
     def export_totals(self, path: str, query: str, rows: Sequence[SeriesRow]) -> AsyncIterator[str]:
         """Return, as CSV, the hourly or daily totals of all counters that a query selects."""

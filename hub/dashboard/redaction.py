@@ -6,6 +6,7 @@ from edge.api.alerts import AlertRow
 from edge.api.hub import Event
 from hub.alerts.lifecycle import SENSOR_KINDS
 from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.parts.event_log import is_sensor_event
 
 GUEST_QUERY_SUFFIX = "&guest"
 """Is added to a dashboard link's queries, because viewers with equal queries share a rendering."""
@@ -16,7 +17,7 @@ REDACTED_QUERY_SUFFIX = "&redacted"
 def redact_readings(snapshot: DashboardSnapshot) -> DashboardSnapshot:
     """Return the snapshot without sensor events, and with sensor alerts stripped of values."""
     alerts = tuple(map(redact_alert, snapshot.extras.alerts))
-    events = tuple(each for each in snapshot.extras.events if not _is_sensor_event(each))
+    events = tuple(each for each in snapshot.extras.events if not is_sensor_event(each))
     return replace(snapshot, extras=replace(snapshot.extras, alerts=alerts, events=events))
 
 
@@ -26,9 +27,3 @@ def redact_alert(alert: AlertRow) -> AlertRow:
     problem = "has no recent reading" if alert.kind == "metric-missing" else "is beyond its limit"
     text = f"a sensor {problem}; this link does not show the details"
     return replace(alert, text=text, advice="edgectl alerts")
-
-
-def _is_sensor_event(event: Event) -> bool:
-    # Stored events have an alert's kind only as the first word of their text.
-    kind = event.text.partition(" ")[0] if event.kind == "alert" else event.kind
-    return kind in SENSOR_KINDS

@@ -35,7 +35,7 @@ from hub.dashboard.pages import RenderedPage
 from hub.dashboard.pages.series_table import CHARTS_PATH
 from hub.dashboard.redaction import GUEST_QUERY_SUFFIX, REDACTED_QUERY_SUFFIX
 from hub.intake.work_queue import ChangeNotifier
-from hub.keys.links import TOTALS_CSV_SUFFIX
+from hub.keys.links import CSV_SUFFIX, TOTALS_CSV_SUFFIX
 
 HTML_MEDIA_TYPE = "text/html"
 SSE_MEDIA_TYPE = "text/event-stream"
@@ -128,7 +128,8 @@ class Dashboard:
         live = guard(partial(self.stream_live_updates, may_act=may_act))
         return [
             Route("/", page),
-            Route(CHARTS_PATH + TOTALS_CSV_SUFFIX, guard(self.download_totals)),
+            Route(CHARTS_PATH + CSV_SUFFIX, guard(self.download_csv)),
+            Route(CHARTS_PATH + TOTALS_CSV_SUFFIX, guard(self.download_csv)),
             *(Route(f"/{section}", page) for section in web.DASHBOARD_SECTIONS),
             *(Route(f"/{section}/{{name}}", page) for section in web.DASHBOARD_SECTIONS),
             Route(f"{web.LIVE_PREFIX}/{{path:path}}", live),
@@ -151,13 +152,15 @@ class Dashboard:
             html = html.replace(METRICS_PLACEHOLDER, section)
         return Response(html, page.status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
 
-    async def download_totals(self, request: Request) -> Response:
-        """Send the hourly or daily totals of the counters that the query selects, as CSV."""
+    async def download_csv(self, request: Request) -> Response:
+        """Send the readings of the series that the query selects, or the counters' totals."""
         path, query = _path_and_query(request)
         if self._charts is None:
             raise _not_found(path)
         snapshot = await self.snapshots.get()
         rows = self._charts.fleet_rows(snapshot, request.state.operator, _series_filter(request))
+        if path.endswith(CSV_SUFFIX):
+            return csv_response(self._charts.export_points(CHARTS_PATH, query, rows), "readings")
         return csv_response(self._charts.export_totals(CHARTS_PATH, query, rows), "totals")
 
     async def stream_live_updates(

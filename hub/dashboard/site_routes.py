@@ -1,21 +1,15 @@
 """The routes of a site's dashboard link: its page, and its readings and totals as CSV."""
 
-from collections.abc import AsyncIterator, Sequence
-
 from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
 from edge.api.alerts import Alerts
-from edge.api.series import SeriesRow
-from edge.telemetry import export
 from hub.dashboard import redaction
 from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages import metrics, site_link
-from hub.dashboard.parts.chart_axes import TimeAxis
-from hub.dashboard.parts.series import sort_by_name
 from hub.dashboard.parts.times import TimeFormatter
 from hub.dashboard.routes import (
     HTML_MEDIA_TYPE,
@@ -28,9 +22,6 @@ from hub.dashboard.routes import (
 )
 from hub.intake.writer import StateWriter
 from hub.keys import links
-
-CSV_POINTS_PER_QUERY = 5000
-"""Keeps each query short, because commits wait for it."""
 
 
 class SiteRoutes(Struct, frozen=True):
@@ -69,9 +60,8 @@ class SiteRoutes(Struct, frozen=True):
         site = request.path_params["site"]
         query = read_query(request)
         rows = self.charts.site_rows(site, await self.snapshots.get(), request.state.series)
-        selection = self.charts.select(links.site_page_path(site), query, rows)
-        matches = sort_by_name(selection.filters.select_series(rows))
-        return csv_response(self._format_points(matches, selection.times), site)
+        lines = self.charts.export_points(links.site_page_path(site), query, rows)
+        return csv_response(lines, site)
 
     async def totals_csv(self, request: Request) -> Response:
         site = request.path_params["site"]
@@ -79,18 +69,3 @@ class SiteRoutes(Struct, frozen=True):
         rows = self.charts.site_rows(site, await self.snapshots.get(), request.state.series)
         lines = self.charts.export_totals(links.site_page_path(site), query, rows)
         return csv_response(lines, f"{site}-totals")
-
-    async def _format_points(
-        self, rows: Sequence[SeriesRow], times: TimeAxis
-    ) -> AsyncIterator[str]:
-        """Yield the series' points as CSV. A database error aborts the download visibly."""
-        yield export.format_csv([export.CSV_COLUMNS])
-        for row in rows:
-            since = times.since
-            while since < times.until:
-                points = await self.charts.read_site_points(
-                    row, since, times.until, CSV_POINTS_PER_QUERY
-                )
-                yield export.format_csv(export.point_record(row, e).values() for e in points)
-                is_complete = len(points) < CSV_POINTS_PER_QUERY
-                since = times.until if is_complete else points[-1].at + 1

@@ -11,7 +11,8 @@ from random import Random
 
 import msgspec
 
-from edge.telemetry.series import BatchSeries, SeriesBatch
+from edge.telemetry.metric_units import is_counter
+from edge.telemetry.series import BatchSeries, ReadingTimes, SeriesBatch
 from tests.support import browser, fake_devices, hubs, registries
 
 MANIFEST = """
@@ -66,7 +67,10 @@ class ChartFleet:
                 ((oldest - age) * window, *(round(value + each, 1) for each in (-0.5, 0, 0.5)))
                 for age, value in sorted(curve.items(), reverse=True)
             )
-            series.append(BatchSeries(of=source, sensor=sensor, name=metric, points=points))
+            times = (ReadingTimes(window - 1),) * len(points) if is_counter(metric) else ()
+            series.append(
+                BatchSeries(of=source, sensor=sensor, name=metric, points=points, times=times)
+            )
         newest = (self.newest + WINDOW) // window * window - window
         batch = SeriesBatch(id="1", at=newest - oldest * window, for_s=window, series=series)
         device = self.devices.puppets[f"{source.partition('~')[2]}-1"]

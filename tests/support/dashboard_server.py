@@ -3,7 +3,7 @@
 import asyncio
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -52,6 +52,10 @@ class FixtureDashboard:
 
     def open(self, path: str, size: dict[str, int] = browser.DESK, **options: Any) -> Any:
         return self.session.look(path, size, extra_http_headers={CONSOLE_HEADER: "1"}, **options)
+
+    def change_writer(self, change: Callable[[Any], Coroutine[Any, Any, None]]) -> None:
+        """Run a coroutine function with the hub's writer, such as to store readings."""
+        asyncio.run_coroutine_threadsafe(change(self._writer), self._loop).result()
 
     async def _refresh(self) -> None:
         self._writer.changes.notify()

@@ -32,6 +32,7 @@ SERIES_PER_PAGE_MAX = 32
 CSV_TOTALS_MAX = 100_000
 """Enough for 400 days of 250 counters."""
 SUGGESTIONS_MAX = 32
+AGE_SHOWN_FROM = 2 * MINUTE
 ROW_FIELDS = {"sites": "site", "nodes": "node", "site": "site"}
 """A page's URL section → the field of a series that must equal the page's name."""
 
@@ -99,7 +100,11 @@ class MetricsSelection(Struct, frozen=True, kw_only=True):
 
     @property
     def csv_link(self) -> str:
-        return f"{self.path}{links.CSV_SUFFIX}{self.filters.query_string()}"
+        if self.site:
+            return f"{self.path}{links.CSV_SUFFIX}{self.filters.query_string()}"
+        exact = dict((*self.filters.exact, *_page_scope(self.path)))
+        query = replace(self.filters, exact=tuple(exact.items())).query_string()
+        return f"{CHARTS_PATH}{links.CSV_SUFFIX}{query}"
 
     def fits_csv(self, counters: int) -> bool:
         span = self.bar_times.range
@@ -193,20 +198,25 @@ def draw_figures(
     """Yield the selected charts, given the totals of counters and the points of other series."""
     for chart in selection.charts:
         unit = unit_of(chart.metric)
-        pairs = zip(chart.rows, chart.sources, strict=True)
-        drawn = [_chart_series(row, source, points.get(row.id, ()), clock) for row, source in pairs]
         if not is_counter(chart.metric):
+            pairs = zip(chart.rows, chart.sources, strict=True)
+            drawn = [_chart_series(row, source, points[row.id], clock) for row, source in pairs]
             lines = draw_chart(chart.metric, chart.deployment, drawn, selection.times)
             own = updates.select({each.site for each in chart.rows}, chart.deployment)
             lines = replace(lines, marks=own.draw(selection.times, clock))
             yield Figure(selection=chart, unit=unit, lines=lines)
             continue
         bars = []
-        for row, zone, counter in zip(chart.rows, chart.zones, drawn, strict=True):
+        highest = max((e.value or 0.0 for row in chart.rows for e in totals[row.id]), default=0.0)
+        for row, zone, source in zip(chart.rows, chart.zones, chart.sources, strict=True):
             calendar = time_zones.load_calendar(selection.per, zone)
-            plot = draw_bars(counter, totals[row.id], calendar, selection.bar_times, clock.now)
+            local = replace(clock, zone=calendar.zone)
+            counter = _chart_series(row, source, (), local)
+            plot = draw_bars(
+                counter, totals[row.id], calendar, selection.bar_times, clock.now, highest=highest
+            )
             own = updates.select({row.site}, chart.deployment)
-            bars.append(replace(plot, marks=own.draw(plot.times, in_zone(clock, zone))))
+            bars.append(replace(plot, marks=own.draw(plot.times, local)))
         yield Figure(selection=chart, unit=unit, bars=bars)
 
 
@@ -286,6 +296,10 @@ def _chart_series(
     states = []
     if row.state in {"above", "below"}:
         states.append(f"{series.describe_excursion(row)} since {clock.minute_time(row.since)}")
+    if row.state == "pending":
+        states.append(f"{series.describe_excursion(row)}, no alert yet")
+    read_at = row.at + row.window
+    has_age = not series.is_stale(row) and clock.now - read_at >= AGE_SHOWN_FROM
     if series.is_stale(row):
         states.append(f"no reading since {clock.minute_time(row.at)}")
     return ChartSeries(
@@ -298,5 +312,6 @@ def _chart_series(
         value=series.current_value(row),
         limits=row.limits,
         state=", ".join(states),
-        is_alerting=series.is_alerting(row),
+        badge=series.STATE_BADGES[row.state],
+        age=clock.age(read_at) if has_age else "",
     )

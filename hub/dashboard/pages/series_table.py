@@ -7,13 +7,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.series import SeriesRow
-from edge.telemetry.metric_units import unit_of
+from edge.telemetry.metric_units import is_counter, unit_of
 from edge.trust import Ledger
 from hub.dashboard.model.badges import Badge
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
 from hub.dashboard.pages.rendering import render
 from hub.dashboard.parts import series
-from hub.dashboard.parts.charts import format_value
+from hub.dashboard.parts.charts import format_exact_value, format_value
 from hub.dashboard.parts.times import TimeFormatter
 
 TABLE_PATH = "/series"
@@ -137,12 +137,13 @@ def _build_row(row: SeriesRow, source: str, value: float | None, clock: TimeForm
         "sensor": row.sensor,
     }
     wanted = tuple((field, text) for field, text in exact.items() if text)
+    format_number = format_exact_value if is_counter(row.metric) else format_value
     return TableRow(
         site=row.site,
         sensor=row.sensor,
         source=source,
         metric=row.metric,
-        value=format_value(value, unit_of(row.metric)),
+        value=format_number(value, unit_of(row.metric)),
         is_stale=series.is_stale(row),
         badge=series.STATE_BADGES[row.state],
         state=_describe_state(row, clock),

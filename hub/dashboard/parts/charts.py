@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from edge.api.series import SeriesLimit
 from edge.telemetry.series import SeriesPoint
+from hub.dashboard.model.badges import Badge
 from hub.dashboard.parts.chart_axes import TimeAxis, ValueAxis, fit_value_axis
 from hub.dashboard.parts.update_marks import UpdateMark
 
@@ -30,7 +31,10 @@ class ChartSeries(Struct, frozen=True, kw_only=True):
     """The current value, or None if it is stale."""
     limits: Sequence[SeriesLimit] = ()
     state: str = ""
-    is_alerting: bool = False
+    badge: Badge = "offline"
+    """That of ``state``."""
+    age: str = ""
+    """The age of the current value, unless it is recent."""
 
 
 class ChartLine(Struct, frozen=True, kw_only=True):
@@ -90,6 +94,11 @@ def format_value(value: float | None, unit: str = "") -> str:
     is_large = WHOLE_NUMBERS_FROM <= abs(value) < EXPONENTS_FROM
     number = f"{value:,.0f}" if is_large else f"{value:z,.6g}"
     return f"{number} {unit}".rstrip()
+
+
+def format_exact_value(value: float | None, unit: str = "") -> str:
+    """Format a meter's reading or an exact total with all its digits."""
+    return format_value(value) if value is None else f"{value:z,.12g} {unit}".rstrip()
 
 
 def _limit_labels(series: Sequence[ChartSeries]) -> Iterator[tuple[float, str]]:

@@ -6,8 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from edge.api.hub import Event
+from edge.events.query import happened_at
 from edge.events.sentences import describe_event
 from edge.status import stored_texts
+from hub.alerts.lifecycle import SENSOR_KINDS
 from hub.dashboard.model.badges import Badge
 
 DEDUPLICATION_WINDOW = 60.0
@@ -32,6 +34,7 @@ EVENT_BADGES: Mapping[str, Badge] = {
     "homeless": "down",
     "leaving": "inactive",
     "lost": "offline",
+    "metric-limit": "warning",
     "moved": "warning",
     "orphan": "warning",
     "paused": "warning",
@@ -68,6 +71,12 @@ def event_badge(event: Event) -> Badge:
     return EVENT_BADGES.get(event.kind, "ok")
 
 
+def is_sensor_event(event: Event) -> bool:
+    # Stored events have an alert's kind only as the first word of their text.
+    kind = event.text.partition(" ")[0] if event.kind == "alert" else event.kind
+    return kind in SENSOR_KINDS
+
+
 class DeviceLogEntry(Struct, frozen=True, kw_only=True):
     """One line of a device's event log; duplicate events from several devices share a line."""
 
@@ -83,12 +92,12 @@ def device_log(events: Iterable[Event], node: str, at_most: int) -> tuple[Device
         is_named = node in {event.node, event.peer} or node in NAME_PATTERN.findall(event.subject)
         if is_named:
             about = event.text if event.kind == "alert" else event.slot or event.peer
-            key = (event.kind, about, int(event.at // DEDUPLICATION_WINDOW))
+            key = (event.kind, about, int(happened_at(event) // DEDUPLICATION_WINDOW))
             groups.setdefault(key, []).append(event)
-    newest = sorted(groups.values(), key=lambda group: group[0].at)[-at_most:]
+    newest = sorted(groups.values(), key=lambda group: happened_at(group[0]))[-at_most:]
     return tuple(
-        DeviceLogEntry(at=each[0].at, badge=event_badge(each[0]), text=_summarise(each, node))
-        for each in reversed(newest)
+        DeviceLogEntry(at=happened_at(e[0]), badge=event_badge(e[0]), text=_summarise(e, node))
+        for e in reversed(newest)
     )
 
 

@@ -3,7 +3,7 @@
 const CHART_REFRESH_INTERVAL = 30_000;
 const SNAP_PIXELS = 8;
 const metrics = $("#metrics");
-let cursor; // the hovered plot's ID, and the fraction of its width
+let cursor; // the hovered plot's ID, and the fraction of its width, and the text of an update mark there
 
 // ---- hover: the legend shows the values at the cursor ------------------------
 
@@ -23,7 +23,7 @@ function formatWindow({ at, seconds, isApproximate }, offsets) {
 
 function pointsOf(row) {
   row.points ??= JSON.parse(row.dataset.points).map(([at, seconds, low, last, high, isApproximate, y]) =>
-    ({ at, seconds, low, last, high, isApproximate, y, middle: at + seconds / 2 }));
+    ({ at, seconds, low, last, high, isApproximate, y, start: at, middle: at + seconds / 2, end: at + seconds }));
   return row.points;
 }
 
@@ -33,12 +33,22 @@ function nearestPoint(points, time, reach) {
   return points.filter((each) => distance(each) <= each.seconds / 2 + reach).sort((a, b) => distance(a) - distance(b))[0];
 }
 
+// Returns the point whose window has a time. Between two points of an unbroken line, it returns the earlier one without extremes.
+function pointAt(points, time, gap) {
+  const index = points.filter((each) => each.start <= time).length - 1;
+  const [point, next] = [points[index], points[index + 1]];
+  if (!point || time < point.end) return point;
+  if (next && next.start - point.end < gap) return { ...point, low: undefined, high: undefined };
+}
+
 function showCursor(next) {
   cursor = next;
   for (const cell of $$("[data-text]", metrics)) cell.textContent = cell.dataset.text;
   for (const path of $$(".marker, .cursor", metrics)) path.removeAttribute("d");
   const plot = cursor && document.getElementById(cursor.id);
-  if (plot) (plot.dataset.bars ? showBar : showPoints)(plot);
+  if (!plot) return;
+  (plot.dataset.bars ? showBar : showPoints)(plot);
+  $(".update-text", plot.closest(".counter, .chart")).textContent = cursor.text ?? "";
 }
 
 function showBar(plot) {
@@ -63,8 +73,8 @@ function showPoints(plot) {
   valueCell.textContent = "Last";
   $(".cursor", chart).setAttribute("d", `M${x(chosen.middle)} 0v100`);
   for (const row of rows) {
-    const point = nearestPoint(pointsOf(row), chosen.middle, row.dataset.gap / 2);
-    const values = point && [point.last, point.low, point.high].map((each) => [formatValue(each), row.dataset.unit].filter(Boolean).join(" "));
+    const point = pointAt(pointsOf(row), chosen.middle, Number(row.dataset.gap));
+    const values = point && [point.last, point.low, point.high].map((each) => each === undefined ? each : [formatValue(each), row.dataset.unit].filter(Boolean).join(" "));
     $$("td", row).forEach((cell, index) => { cell.textContent = values?.[index] ?? "–"; });
     if (point) $(`.${row.className} .marker`, chart).setAttribute("d", `M${x(point.middle)} ${point.y}h0`);
   }
@@ -78,7 +88,8 @@ function onChartPointer({ target, clientX }) {
   const plot = target.closest?.(".plot");
   if (!plot) return cursor && showCursor();
   const box = plot.getBoundingClientRect();
-  showCursor({ id: plot.id, fraction: Math.min(Math.max((clientX - box.left) / box.width, 0), 1) });
+  const text = target.closest(".update")?.querySelector("title").textContent;
+  showCursor({ id: plot.id, fraction: Math.min(Math.max((clientX - box.left) / box.width, 0), 1), text });
 }
 
 function onChartKey({ target, key }) {

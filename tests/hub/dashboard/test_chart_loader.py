@@ -90,6 +90,14 @@ def test_link_downloads_only_the_totals_of_its_filter(hub, service):
     assert "salt_kg_total" not in get_as_guest(hub, service, TOTALS, series=["brine_c"])
 
 
+def test_readings_are_limited_by_a_links_filter_and_by_their_number(hub, service, monkeypatch):
+    path = "/charts/readings.csv"
+    assert "salt_kg_total" in get_as_guest(hub, service, path, series=["salt_*"])
+    assert "salt_kg_total" not in get_as_guest(hub, service, path, series=["brine_c"])
+    monkeypatch.setattr("hub.dashboard.chart_loader.CSV_POINTS_MAX", 1000)
+    assert hub.ask("GET", path, authorization=hub.bearer("operator")).status == 400
+
+
 def test_too_many_totals_are_refused_and_not_offered(hub, monkeypatch):
     monkeypatch.setattr(metrics, "CSV_TOTALS_MAX", 399)
     assert TOTALS in get_page(hub, "/charts?range=30d")

@@ -3,6 +3,7 @@
 import csv
 import json
 import math
+import re
 import time
 from datetime import datetime
 from zoneinfo import ZoneInfo
@@ -220,7 +221,7 @@ def test_the_table_is_sorted_and_searched_and_leads_to_a_chart(fleet, look):
     expect(column(page, "sensor")).to_have_text(["fridge-1", "freezer-1"])
     value = column(page, "value").last.inner_text()
     page.click("#row-2")
-    expect(page.locator(".legend tbody th")).to_have_text(["south freezer-1"])
+    expect(page.locator(".legend tbody th")).to_contain_text(["south freezer-1"])
     expect(page.locator(VALUES).first).to_have_text(value)
     page.click("#without-site")
     expect(page.locator(".legend tbody th b")).to_have_text(["north", "south"])
@@ -271,7 +272,9 @@ def test_a_counter_has_bars_and_a_csv_in_the_sites_time_zone(fleet, look):
     result = Axe().run(phone)
     assert not result.violations_count, result.generate_report()
     phone.click("#range-400d")
-    expect(phone.locator(".total")).to_contain_text("190 kWh")
+    phone.wait_for_url("**range=400d")
+    amounts = re.findall(r"([\d.]+) kWh", phone.locator(".days").inner_text())
+    assert sum(map(float, amounts)) == pytest.approx(190, abs=0.01)
 
 
 def test_a_focused_part_is_updated_once_it_is_idle(fleet, look):

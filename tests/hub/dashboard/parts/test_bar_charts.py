@@ -40,7 +40,7 @@ def test_missing_days_are_blank_but_zero_and_estimates_are_drawn():
     assert [x // 20 for x, _ in measured] == [0, 2, 4]
     assert 0 < measured[1][1] < 2
     assert (position // 20, height) == (3, pytest.approx(measured[0][1] / 2, abs=0.1))
-    assert "35 kWh" in plot.summary
+    assert re.findall(r"\d+", plot.summary) == ["30", "3"]  # today has not ended
 
 
 def test_labels_and_hover_name_the_local_day_of_each_bar():
