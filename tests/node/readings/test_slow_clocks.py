@@ -26,6 +26,12 @@ def test_clock_that_is_an_hour_behind_is_recognised(interval, first):
     assert results == [False] * first + [True] * (12 - first)
 
 
+def test_clock_that_steps_back_is_recognised_after_a_minute_and_until_it_is_corrected():
+    behind = [(n * 10, n * 10 - 600) for n in range(1, 100)]
+    results = slow_after((0, 0), *behind, (1000, 1000), (1010, 1010))
+    assert results == [False] * 7 + [True] * 93 + [False] * 2
+
+
 @pytest.mark.parametrize(
     "messages",
     [
@@ -33,8 +39,9 @@ def test_clock_that_is_an_hour_behind_is_recognised(interval, first):
         [(n * 10, n * 60 - 7200) for n in range(30)],
         [(n * 600, n * 600 - 3900, n * 600 - 3600) for n in range(5)],
         [(n * 60, n * 60 - 600) for n in range(5)],
+        [(0, 0), *((n * 10, n * 60 - 800) for n in range(1, 13))],
     ],
-    ids=["repeated", "backlog", "history", "within stale_after"],
+    ids=["repeated", "backlog", "history", "within stale_after", "backlog after the newest"],
 )
 def test_old_readings_keep_their_time(messages):
     assert not any(slow_after(*messages))
