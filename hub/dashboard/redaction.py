@@ -3,7 +3,6 @@
 from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
-from edge.api.hub import Event
 from hub.alerts.lifecycle import SENSOR_KINDS
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts.event_log import is_sensor_event

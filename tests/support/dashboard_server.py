@@ -83,6 +83,7 @@ class FixtureDashboard:
             self._loop = asyncio.get_running_loop()
             ready.set()
             await self._server.serve([listening])
+            writer.series.close()
 
     def stop(self) -> None:
         self._server.should_exit = self._server.force_exit = True

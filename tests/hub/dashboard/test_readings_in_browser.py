@@ -37,7 +37,6 @@ def shops(served):
 
 @pytest.fixture
 def look(served, shops):
-    expect.set_options(timeout=3000)  #TMP
     pages = []
 
     def open_page(path, size=DESK, **options):
