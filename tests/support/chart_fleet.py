@@ -67,7 +67,7 @@ class ChartFleet:
                 ((oldest - age) * window, *(round(value + each, 1) for each in (-0.5, 0, 0.5)))
                 for age, value in sorted(curve.items(), reverse=True)
             )
-            times = (ReadingTimes(window - 1),) * len(points) if is_counter(metric) else ()
+            times = (ReadingTimes(0),) * len(points) if is_counter(metric) else ()
             series.append(
                 BatchSeries(of=source, sensor=sensor, name=metric, points=points, times=times)
             )

@@ -268,11 +268,11 @@ def test_a_counter_has_bars_and_a_csv_in_the_sites_time_zone(fleet, look):
     page.hover(".plot", position={"x": width * 4.5 / 7, "y": 40})
     expect(page.locator(".total")).to_contain_text("48 kWh, estimated")
     phone = look("/charts?deployment=meter", PHONE)
-    assert phone.get_attribute(".plot .measured", "d").count("M") in {22, 23}
+    assert phone.get_attribute(".plot .measured", "d").count("M") in {21, 22}
     result = Axe().run(phone)
     assert not result.violations_count, result.generate_report()
     phone.click("#range-400d")
-    phone.wait_for_url("**range=400d")
+    expect(phone.locator("#range-400d")).to_have_attribute("aria-current", "true")
     amounts = re.findall(r"([\d.]+) kWh", phone.locator(".days").inner_text())
     assert sum(map(float, amounts)) == pytest.approx(190, abs=0.01)
 

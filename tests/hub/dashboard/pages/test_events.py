@@ -53,3 +53,13 @@ def test_counts_events_that_arrived_after_the_page_was_rendered() -> None:
     assert (page().newest, page().new) == (13, 0)
     assert page("after=11").new == 2
     assert page("after=0", EVENTS[:1]).new == 1  # nothing had happened before
+
+
+def test_paging_shows_each_late_event_once() -> None:
+    many = tuple(
+        Event(id=n, at=NOW, happened_at=NOW - 100 * n, kind="rollout", subject="web", text="x")
+        for n in range(1, 151)
+    )
+    first = page(recent=many)
+    days = (*first.days, *page(f"before={first.before}", many).days)
+    assert [group.first.id for day in days for group in day.groups] == list(range(1, 151))
