@@ -20,6 +20,7 @@ from tests.sim.commands import (
     last_output,
     run,
 )
+from tests.sim.leader_site import BACKUP
 
 pytestmark = pytest.mark.long
 world = commands.world
@@ -213,10 +214,11 @@ def test_a_job_for_an_offline_site_waits_for_it(world):
 @TWO_SITES
 def test_single_devices_and_prepared_sites_are_warned_of_once(world):
     def deploy_build(build, *sites):
-        workloads = {"db": DB | {"env": {"BUILD": build}}}
+        workloads = {"db": DB | {"backup": BACKUP, "env": {"BUILD": build}}}
         assert deploy(world.run_for(20), workloads, sites=["a", "b", *sites]) == ExitCode.OK
         return commands.warnings(world)
 
+    output_of(world, "secret generate shop/password --yes")
     for build, is_first in (("1", True), ("2", False)):
         warnings = deploy_build(build, "later")
         assert ("site b can hold" in warnings, "later" in warnings) == (is_first, is_first)

@@ -60,7 +60,7 @@ def add_replication(
 ) -> DeployPlan:
     """Return the deploy preview with the effects of `replicate`, and warnings about standbys.
 
-    The warnings about sites with a single device are also known notes, because they last.
+    That only backups protect a site with a single device is also a known note, because it lasts.
     """
     deployment = inputs.after
     lines: list[Prediction] = []
@@ -94,7 +94,8 @@ def add_replication(
         others = [each for each in sites if len(members[each[0]]) > 1]
         warnings += _describe_shortages(deployment, workload, others)
         warnings += expected_shortages
-        lasting.update(expected_shortages)
+        if backups.find_owner(data_moves.replicated_workloads(deployment, workload)):
+            lasting.update(expected_shortages)
         if plan.is_new_version:
             warnings += _missing_restore_points(inputs, workload, hosts)
     return replace(
