@@ -17,7 +17,7 @@ from tests.sim.commands import (
     write,
 )
 from tests.sim.sites import BY_SITE, phase, submit
-from tests.sim.test_layout_switch_commands import DB, WEB, lose_idle_device, running, two_sites
+from tests.sim.switching import DB, WEB, lose_idle_device, running, two_sites
 
 world = commands.world
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]

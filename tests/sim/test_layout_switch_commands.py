@@ -1,6 +1,5 @@
 """What `edgectl` shows and does before, during and after a site's layout switch."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -28,39 +27,22 @@ from tests.sim.commands import (
     warnings,
     write,
 )
+from tests.sim.switching import (
+    DB,
+    SITE_A,
+    WEB,
+    lose_idle_device,
+    output_json,
+    plan,
+    running,
+    two_sites,
+)
 
 world = commands.world
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
-two_sites = pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True, ids=[""])
 with_and_without_rollout = pytest.mark.parametrize(
     "settings", [{}, {"rollout": ROLLOUT}], ids=["plain", "rollout"]
 )
-DB = REPLICATED | {"failover": "strict", "every": "site"}
-WEB = SERVICE | {"every": "site"}
-SITE_A = {"n1", "n2", "n3"}
-
-
-def running(world: Simulation) -> dict[str, str]:
-    return {each.slot: each.node for each in world.container_runs if each.is_running}
-
-
-def lose_idle_device(world: Simulation) -> str:
-    """Switch off a device of site ``a`` that runs nothing, and return its name."""
-    name = max(SITE_A - {*running(world.run_for(20)).values()})
-    world.nodes[name].cut_power()
-    world.run_for(40)
-    return name
-
-
-def output_json(world: Simulation, line: str) -> dict:
-    run(world, f"{line} -o json")
-    text = last_output(world)
-    return json.JSONDecoder().raw_decode(text[text.index("{\n") :])[0]
-
-
-def plan(world: Simulation, workloads: dict, **settings: object) -> dict:
-    write(workloads, **settings)
-    return output_json(world, "plan shop.toml")
 
 
 def last_error(world: Simulation) -> str:

@@ -11,7 +11,7 @@ from edge.tools.sim.simulation import Simulation
 from tests.sim import commands
 from tests.sim.combined import diagnosis
 from tests.sim.commands import CRASH, ROLLOUT, deploy, last_output, run
-from tests.sim.test_layout_switch_commands import DB, WEB, plan, running
+from tests.sim.switching import DB, WEB, plan, running
 from tests.sim.volume_calls import volume_calls
 
 world = commands.world
