@@ -211,8 +211,7 @@ def submit(fleet: Fleet, prepared: PreparedHold, timeout: float | None) -> None:
     if prepared.is_new:
         command = _open_next_wave(fleet, prepared.current, order)
         fleet.submit(order, *([command] if command else []))
-    stored = [e for e in fleet.ledger.newest(SiteStop).values() if e.stream == order.stream]
-    if not stored:
+    if (stored := site_stops.find_stored(fleet, order)) is None:
         return  # the site was never held
     hub = fleet.hub
 
@@ -222,4 +221,4 @@ def submit(fleet: Fleet, prepared: PreparedHold, timeout: float | None) -> None:
         return HoldRows(nodes=nodes, status=hub.status(name)[0], rollout=rollout)
 
     unchanged = {(row.slot, row.revision) for row in before if not is_changing(row)}
-    loop.wait(HoldApplied(order=stored[0], unchanged=unchanged), loop.periodic(fetch), timeout)
+    loop.wait(HoldApplied(order=stored, unchanged=unchanged), loop.periodic(fetch), timeout)

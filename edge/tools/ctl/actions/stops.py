@@ -313,7 +313,7 @@ def _wait_for_start(
 ) -> Status:
     deployment = prepared.deployment
     order = prepared.document
-    if signed := _stored_document(fleet, prepared):
+    if signed := site_stops.find_stored(fleet, prepared.document):
         timeout = watch.wait_for_receipt(fleet.hub, signed, prepared.workloads, timeout)
     if prepared.count:
         reached = CountReached(
@@ -357,18 +357,12 @@ def _wait(fleet: Fleet, prepared: PreparedStop, step: OrderStep, timeout: float 
     def fetch(etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
         status, etag = fleet.hub.status(prepared.deployment.name, etag, wait)
         fleet.snapshot.fetch(prepared.document.stream)
-        stored = _stored_document(fleet, prepared)
+        stored = site_stops.find_stored(fleet, prepared.document)
         if stored and stored.version >= prepared.document.version:
             step.stop = stored
         return (DeploymentRows(status) if status else None), etag
 
     return loop.wait(step, loop.Poller(fetch, notify=fleet.ui.print_message), timeout).status
-
-
-def _stored_document(fleet: Fleet, prepared: PreparedStop) -> SiteStop | None:
-    """Return the last known version of the order; None if there has never been one."""
-    stored = fleet.ledger.newest(SiteStop).values()
-    return next((each for each in stored if each.stream == prepared.document.stream), None)
 
 
 def _warn_of_offline_standbys(fleet: Fleet, stop: SiteStop, status: Status) -> None:

@@ -35,6 +35,12 @@ def is_verified(snapshot: Snapshot, stop: SiteStop) -> bool:
     return stop in snapshot.ledger.newest(SiteStop).values()
 
 
+def find_stored(fleet: Fleet, order: SiteStop) -> SiteStop | None:
+    """Return the last known version of an order; None if there has never been one."""
+    stored = fleet.ledger.newest(SiteStop).values()
+    return next((each for each in stored if each.stream == order.stream), None)
+
+
 def next_stop(
     fleet: Fleet, deployment: Deployment, site: str, before: SiteStop | None = None
 ) -> SiteStop:

@@ -110,7 +110,13 @@ def _add_switches(
     fleet: Fleet, plan: DeployPlan, inputs: ImpactInput, planned: PlannedRevision
 ) -> DeployPlan:
     """Add the layout switches. A site whose last switch is blocked waits for no offline device."""
-    plan = switch_plan.add_switches(plan, inputs, planned)
+    state = switch_plan.SwitchInput(
+        in_use=planned.in_use,
+        replicas=[row for row in planned.updated_replicas if row.deployment == plan.name],
+        voters=planned.failover.inputs.voters,
+        unplaced=planned.placement.unplaced,
+    )
+    plan = switch_plan.add_switches(plan, inputs, state)
     if not any(each.offline for each in plan.switches):
         return plan
     status, _ = fleet.hub.status(plan.name)

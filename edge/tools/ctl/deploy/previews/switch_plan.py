@@ -3,26 +3,38 @@
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
+from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.documents import schemas
+from edge.api.nodes import ReplicaRow
+from edge.documents import Deployment, schemas
 from edge.names import NodeName, workload_of
-from edge.placement import NodeView, layouts
+from edge.placement import NodeView, Unplaced, layouts
 from edge.placement.layouts import LayoutChange
 from edge.placement.quorum import quorum_size
-from edge.tools.ctl.deploy.planning.planner import PlannedRevision
 from edge.tools.ctl.deploy.previews.impact import ImpactInput
 from edge.tools.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteSwitch
 from edge.util.text_utils import join_truncated, names_by_reason
 
 
-def add_switches(plan: DeployPlan, inputs: ImpactInput, planned: PlannedRevision) -> DeployPlan:
+class SwitchInput(Struct, frozen=True, kw_only=True):
+    """What the sites run now, and what the new revision would find there."""
+
+    in_use: Sequence[Deployment]
+    replicas: Sequence[ReplicaRow]
+    """Those of the deployment, outside held sites."""
+    voters: Mapping[str, Sequence[str]]
+    """The names of each site's voters."""
+    unplaced: Sequence[Unplaced]
+
+
+def add_switches(plan: DeployPlan, inputs: ImpactInput, state: SwitchInput) -> DeployPlan:
     """Return a plan with its switches, in which every replica that they restart is changed."""
     after = inputs.after
-    revisions = {each.version: each for each in planned.in_use if each.version != after.version}
+    revisions = {each.version: each for each in state.in_use if each.version != after.version}
     assigned: dict[str, set[int]] = {}
-    for row in planned.updated_replicas:
-        if row.deployment == after.name and row.site and row.wanted in revisions:
+    for row in state.replicas:
+        if row.site and row.wanted in revisions:
             assigned.setdefault(row.site, set()).add(row.wanted)
     devices: dict[str, list[NodeView]] = {}
     for node in (each for each in inputs.nodes.values() if each.ready and each.schema):
@@ -45,9 +57,7 @@ def add_switches(plan: DeployPlan, inputs: ImpactInput, planned: PlannedRevision
     sources = {version for site in changes for version in assigned[site]}
     is_joint = any(layouts.spans_sites(revisions[each], after) for each in sources)
     switches = tuple(
-        replace(
-            _site_switch(site, change, devices.get(site, ()), inputs, planned), is_joint=is_joint
-        )
+        replace(_site_switch(site, change, devices.get(site, ()), inputs, state), is_joint=is_joint)
         for site, change in changes.items()
     )
     marked = tuple(_mark(each, changes, inputs.nodes) for each in plan.changes)
@@ -59,7 +69,7 @@ def _site_switch(
     change: LayoutChange,
     devices: Sequence[NodeView],
     inputs: ImpactInput,
-    planned: PlannedRevision,
+    state: SwitchInput,
 ) -> SiteSwitch:
     offline = [each.name for each in devices if each.name in inputs.unavailable]
     return SiteSwitch(
@@ -67,21 +77,20 @@ def _site_switch(
         stops=tuple(sorted({row.name for row in change.stopping})),
         starts=tuple(sorted({row.name for row in change.starting})),
         offline=() if change.is_one_sided else tuple(sorted(offline)),
-        blocked=_blocked_workloads(site, change, offline, planned) if offline else (),
+        blocked=_blocked_workloads(site, change, offline, state) if offline else (),
         outdated=tuple(sorted(e.name for e in devices if e.schema < layouts.SWITCH_SCHEMA)),
     )
 
 
 def _blocked_workloads(
-    site: str, change: LayoutChange, offline: Container[str], planned: PlannedRevision
+    site: str, change: LayoutChange, offline: Container[str], state: SwitchInput
 ) -> tuple[str, ...]:
     """Return the new workloads that cannot start without a site's offline devices."""
-    own = (e for e in planned.updated_replicas if e.deployment == planned.deployment.name)
-    silent = (row.workload for row in own if row.node in offline)
-    voters = planned.failover.inputs.voters.get(site, ())
+    silent = (row.workload for row in state.replicas if row.node in offline)
+    voters = state.voters.get(site, ())
     online = sum(each not in offline for each in voters)
     has_quorum = not voters or online >= quorum_size(len(voters))
-    without_data = (e.slot for e in planned.placement.unplaced if e.data_node in offline)
+    without_data = (e.slot for e in state.unplaced if e.data_node in offline)
     blocked = {row.name for row in change.starting}.intersection(map(workload_of, without_data))
     return tuple(sorted(blocked | change.blocked_workloads(silent, has_quorum=has_quorum)))
 
