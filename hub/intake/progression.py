@@ -25,6 +25,7 @@ from hub.rollouts import (
     site_switches,
     units,
 )
+from hub.rollouts.failed_switches import returning_sites
 from hub.rollouts.manager import RolloutState
 from hub.store.state import HubState
 
@@ -122,10 +123,10 @@ def _with_reverted_sites(
     A single site is scheduled as if it were held. After a joint switch, the whole fleet goes back.
     """
     reverted = {
-        (name, site): each.spec.previous
+        (name, site): state.cache.history.deployment(name, version) or previous
         for name, each in rollouts.states.items()
-        if each.spec.previous and not each.is_rollback
-        for site in each.step.memory.reverted_sites
+        if (previous := each.spec.previous)
+        for site, version in returning_sites(each.step.memory, previous.version).items()
     }
     if not reverted:
         return snapshot, rollouts

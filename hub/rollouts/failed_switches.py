@@ -2,13 +2,15 @@
 
 That is so if the failure pauses the rollout, or if the site was offline until the rollout was done.
 No device can switch back alone. The rollout treats the site's replicas like ones that their devices
-have rolled back, so it continues without them after `edgectl rollout resume`.
+have rolled back, so it continues without them after `edgectl rollout resume`. The revision may
+then become the rollback target of the other sites, but this site keeps its own.
 """
 
 from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from edge.documents import Deployment
 from edge.placement import layouts
 from hub.placement.moves import ANY_SITE
 from hub.placement.site_revisions import Site
@@ -35,7 +37,32 @@ def record_sites(
         for site in failed - spec.holds.keys()
         if layouts.needs_switch(old, spec.newest, is_single_device=len(sites[site].devices) <= 1)
     }
-    return replace(memory, reverted_sites=tuple(sorted(reverted.union(memory.reverted_sites))))
+    return replace(
+        memory,
+        reverted_sites=tuple(sorted(reverted.union(memory.reverted_sites))),
+        site_targets=dict.fromkeys(sorted(reverted - {ANY_SITE}), old.version)
+        | memory.site_targets,
+    )
+
+
+def inherit_targets(newest: Deployment, version: int, earlier: RolloutProgress) -> dict[str, int]:
+    """Return the sites at which a new rollout's target has failed, each with its working revision.
+
+    ``earlier`` is the progress of the last rollout, which was that of revision ``version``.
+    """
+    return {
+        site: target
+        for site, target in earlier.site_targets.items()
+        if target < newest.fallback
+        if version != newest.fallback or site in earlier.reverted_sites
+    }
+
+
+def returning_sites(memory: RolloutProgress, fallback: int) -> dict[str, int]:
+    """Return the sites that do not follow the rollout, each with the revision that it must run."""
+    if memory.is_rollback:
+        return {site: target for site, target in memory.site_targets.items() if target < fallback}
+    return {site: memory.site_targets.get(site, fallback) for site in memory.reverted_sites}
 
 
 def mark_replicas(

@@ -6,7 +6,8 @@ the revisions that it runs itself. It accepts a switch in these cases:
 - At a held site, only to the revision of the hold.
 - To a newer revision, if the rollout has reached any device of the site, and the window is open.
 - To an older one, if the newest revision has failed or was aborted. If the rollout only pauses,
-  it must have failed at this site, unless all sites switch together.
+  it must have failed at this site, unless all sites switch together. It goes back beyond the
+  rollback target only as far as it has done before.
 - If a neighbour has accepted it, because the barrier would otherwise keep the whole site down.
 
 Only a hold returns it to a revision that is too old for data which a default rollout has migrated.
@@ -57,8 +58,9 @@ def accept(
     sources = [site.revision(name, version) for version in sorted(versions)]
     change = layouts.compare(filter(None, sources), target)
     own = site.revision(name, record.revision) if record else None
-    if own and not (site.is_vouched or _is_allowed(site.ledger, own, target, change, gates)):
+    if own and not (site.is_vouched or _is_allowed(site, own, target, change, gates)):
         return None
+    went_back = record.went_back if record else (0, 0)
     if all(sources):
         barrier = _barrier(change)
     else:  # any workload may have changed
@@ -75,6 +77,9 @@ def accept(
         newest=switch.newest,
         changed=barrier.waiting,
         barrier=barrier,
+        went_back=(own.version, target.version)
+        if own and target.version < own.version
+        else went_back,
     )
 
 
@@ -91,19 +96,21 @@ def _barrier(change: LayoutChange) -> Barrier:
 
 
 def _is_allowed(
-    ledger: Ledger, own: Deployment, target: Deployment, change: LayoutChange, gates: RolloutGates
+    site: KnownState, own: Deployment, target: Deployment, change: LayoutChange, gates: RolloutGates
 ) -> bool:
     """Return whether the state of the rollout lets the site go from ``own`` to ``target``."""
     if target.name in gates.held:
         return target.version == gates.held[target.name]
-    newest = ledger.deployments[target.name]
-    names = [each.name for each in ledger.plan_members]
+    newest = site.ledger.deployments[target.name]
+    names = [each.name for each in site.ledger.plan_members]
     if target.version < own.version:
         results = gates.proofs.results_for_revision(newest.name, newest.version)
         is_joint = layouts.spans_sites(own, target)
         has_site_failed = any(each.bad and (is_joint or each.node in names) for each in results)
         has_failed = has_site_failed or gates.has_revision_failed(newest)
-        return target.version >= newest.fallback > 0 and has_failed
+        left, kept = site.record.went_back if site.record else (0, 0)
+        oldest = kept if kept < newest.fallback <= left else newest.fallback
+        return target.version >= oldest > 0 and has_failed
     if target.version < newest.version or target.version == own.version:
         return True
     if layouts.spans_sites(own, target) and target.rollout:  # the first wave switches all sites

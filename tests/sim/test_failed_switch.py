@@ -110,3 +110,24 @@ def test_site_that_fails_after_the_rollout_is_done_switches_back(world, rollout)
 
     assert deploy_per_site(world, "store", 3) == ExitCode.OK
     assert builds(world) == {"a": "3", "b": "3"}
+
+
+@sites(a=2, b=2)
+@pytest.mark.parametrize("on_failure", ["rollback", "pause"])
+@pytest.mark.parametrize("failing", ["a", "b"])
+def test_site_never_returns_to_a_revision_that_has_failed_there(world, on_failure, failing) -> None:
+    assert deploy_per_site(world, "db", 1) == ExitCode.OK
+    assert deploy_per_site(world, "store", 2, "crash") != ExitCode.OK
+    assert run(world.run_for(30), "rollout resume shop") == ExitCode.OK
+    assert phase(world.run_for(30)) == "done"
+
+    values = {"fault": "", "site": {failing: {"fault": "crash"}}}
+    rollout = BY_SITE | {"on_failure": on_failure, "waves": [f"site={failing}", "100%"]}
+    for build in (3, 4):
+        workloads = {"third": app(build, "@{fault}") | STRICT}
+        assert deploy(world, workloads, rollout=rollout, values=values) != ExitCode.OK
+        assert_stays(world, {"a": "2", "b": "1"})
+    assert sum("store~b" in each.slot for each in world.container_runs) <= 3
+
+    assert deploy_per_site(world, "third", 5) == ExitCode.OK
+    assert builds(world) == {"a": "5", "b": "5"}
