@@ -218,5 +218,12 @@ def test_wall_updates_for_a_minute_without_reloading(fleet, visitor):
     fleet.lab("boot", dead_device(fleet))
     for _ in range(60):
         expect(clock).not_to_have_text(clock.inner_text())
-    expect(headline).to_have_text("No replicas are down.")
+    expect(page.locator("#devices h2")).to_contain_text(re.compile(r"All \d+ replicas are healthy"))
+    expect(headline).not_to_contain_text(re.compile(r"^\d+ of \d+ replicas"))
+
+    def agrees_with_status() -> bool:
+        is_ok = fleet.edgectl("status", code=None).returncode == 0
+        return page.title().startswith("healthy") == is_ok
+
+    wait(agrees_with_status, "the tab to agree with edgectl status")
     assert page.evaluate("window.isTheSame")
