@@ -33,7 +33,7 @@ from node.replication.model.inputs import (
     UnitInput,
 )
 from node.replication.model.models import Unit
-from node.replication.model.notices import Announcement, device_hash, lease_unit
+from node.replication.model.notices import NOTICE_TIMEOUT, Announcement, device_hash, lease_unit
 from node.replication.model.records import UnitRecord
 from node.replication.rules import leaders as leader_rules
 from node.replication.rules.waiting import MIN_UPTIME
@@ -42,8 +42,6 @@ from node.replication.site.units import UnitSpec
 
 LEAVING_SILENCE = 5.0
 """Seconds without a datagram after which a device that is shutting down counts as off."""
-NOTICE_TIMEOUT = 8.0
-"""Seconds of contact after which a neighbour's notices have arrived, even on a lossy link."""
 
 
 class SiteObservation(Struct, frozen=True, kw_only=True):
@@ -74,6 +72,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             self._common_input(spec, record),
             silent=silent_neighbours(self.failover.view, self.now),
             hub_notices=self._hub_notices(),
+            is_switching=spec.unit.deployment in self.agent.layouts.waiting_workloads(),
         )
         return self._with_leader(inputs, spec) if spec.leader_slot else inputs
 
@@ -104,7 +103,6 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             owner_term=term,
             other_owners=frozenset(self._owners(spec, announced)) - {"", ledger.me},
             is_part=spec.is_part,
-            is_switching=unit.deployment in self.agent.layouts.waiting_workloads(),
             is_detached=spec.is_detached,
             peers=tuple({each.device: each for each in peers}.values()),
             copies=tuple(each for each in peers if each.is_present and each.notice.has_copy),

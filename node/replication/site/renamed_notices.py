@@ -9,8 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec import Struct, field
 
 from node.replication.model.models import Unit
-from node.replication.model.notices import Announcement
-from node.replication.site.observation import NOTICE_TIMEOUT
+from node.replication.model.notices import NOTICE_TIMEOUT, Announcement
 
 type EntryKey = tuple[str, str]
 """A device's ID, and the key of one of its units."""

@@ -187,8 +187,11 @@ class Facts:
 
     def rolled_back_at(self, revision: Deployment) -> float:
         """Return when the hub announced that all devices go back, or infinity."""
-        subject = f"{revision.name} revision {revision.version}"
-        texts = tuple(f"{subject} {each}" for each in ("is rolling back", "failed,", "was aborted"))
+        return self.announced_at(revision, "is rolling back", "failed,", "was aborted")
+
+    def announced_at(self, revision: Deployment, *outcomes: str) -> float:
+        """Return when the hub announced one of these outcomes of a rollout, or infinity."""
+        texts = tuple(f"{revision.name} revision {revision.version} {each}" for each in outcomes)
         return next((e.at for e in self.simulation.trace.lines if e.text.startswith(texts)), inf)
 
     def failures(self, revision: Deployment) -> list[TraceEntry]:

@@ -138,14 +138,17 @@ def _has_rollback(facts: Facts, left: Deployment, run: ContainerRun) -> bool:
 def left_at(facts: Facts, revision: Deployment, device: str) -> float:
     """Return from when a device's site may go back from a revision, or infinity.
 
-    In a rollout that pauses, that needs a failure at a site that has switched together with it.
+    In a rollout that pauses or is done, that needs a failure at a site that has switched with it.
     """
     rolled_back_at = facts.rolled_back_at(revision)
     fallback = facts.fallback(revision)
-    if not (fallback and revision.rollout and revision.rollout.on_failure == "pause"):
+    if fallback is None:
         return rolled_back_at
-    devices = facts.devices if switches_all_sites(fallback, revision) else facts.site_of(device)
-    failures = (each.at for each in facts.failures(revision) if each.node in devices)
+    pauses = revision.rollout and revision.rollout.on_failure == "pause"
+    since = 0.0 if pauses else facts.announced_at(revision, "is done")
+    is_joint = pauses and switches_all_sites(fallback, revision)
+    devices = facts.devices if is_joint else facts.site_of(device)
+    failures = (e.at for e in facts.failures(revision) if e.node in devices and e.at >= since)
     return min(rolled_back_at, next(failures, inf))
 
 

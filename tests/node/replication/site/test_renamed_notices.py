@@ -1,8 +1,13 @@
 """A neighbour's data stays known while the gossip entries of a renamed unit arrive in any order."""
 
 from node.replication.model.models import Unit
-from node.replication.model.notices import Announcement, Notice, NoticeDetails, volume_hashes
-from node.replication.site.observation import NOTICE_TIMEOUT
+from node.replication.model.notices import (
+    NOTICE_TIMEOUT,
+    Announcement,
+    Notice,
+    NoticeDetails,
+    volume_hashes,
+)
 from node.replication.site.renamed_notices import RenamedNotices
 
 OLD = Unit(id="shop/db.1", slots=("shop/db.1",), volumes=("data",))

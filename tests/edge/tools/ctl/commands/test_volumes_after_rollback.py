@@ -166,7 +166,8 @@ def test_advice_does_not_go_back_past_a_healthy_revision(site, is_healthy):
 @pytest.mark.parametrize("failover", ["none", "available"])
 def test_a_start_warns_that_it_may_use_a_copy(site, failover):
     deploy(site, failover)
-    assert not site.hub.submit(builders.deployment("shop", 2))
+    without_replica = db(replicate=REPLICATE, failover=failover, replicas=0)
+    assert not site.hub.submit(builders.deployment("shop", 2, workloads=(without_replica,)))
     site.report(
         "n1", data=[data_status(volumes=("data",))], volumes=(VolumeStatus(**LISTED, slot=DB),)
     )
