@@ -138,14 +138,16 @@ def _has_rollback(facts: Facts, left: Deployment, run: ContainerRun) -> bool:
 def left_at(facts: Facts, revision: Deployment, device: str) -> float:
     """Return from when a device's site may go back from a revision, or infinity.
 
-    In a rollout that pauses or is done, that needs a failure at a site that has switched with it.
+    If the rollout pauses, or went on without the site, that needs a failure in the site's switch.
     """
     rolled_back_at = facts.rolled_back_at(revision)
     fallback = facts.fallback(revision)
     if fallback is None:
         return rolled_back_at
     pauses = revision.rollout and revision.rollout.on_failure == "pause"
-    since = 0.0 if pauses else facts.announced_at(revision, "is done")
+    holds = facts.holds.since(revision.name, signed_at(revision))
+    released = (each.ended_at for each in holds if each.site == facts.devices[device].site)
+    since = 0.0 if pauses else min((facts.announced_at(revision, "is done"), *released))
     is_joint = pauses and switches_all_sites(fallback, revision)
     devices = facts.devices if is_joint else facts.site_of(device)
     failures = (e.at for e in facts.failures(revision) if e.node in devices and e.at >= since)
