@@ -79,7 +79,6 @@ def test_cordoned_device_is_counted() -> None:
         ("added-member-blocks-data", Allowance.CLOCK_RESTARTED),
         ("failed-rename-without-hub", Limit.ROLLBACK_NEEDS_HUB),
         ("failover-to-former-primary", Allowance.STARTS_EMPTY),
-        ("hold-repairs-one-of-two-sites", Allowance.ALREADY_FAILING),
         ("job-on-a-device-that-missed-its-drain", Allowance.JOB_MOVED),
         ("move-to-device-that-has-just-failed", Allowance.STALE_REPORT),
         ("pause-at-only-working-revision", Allowance.EARLIER_REVISION),

@@ -131,3 +131,26 @@ def test_site_never_returns_to_a_revision_that_has_failed_there(world, on_failur
 
     assert deploy_per_site(world, "third", 5) == ExitCode.OK
     assert builds(world) == {"a": "5", "b": "5"}
+
+
+@sites(a=2, b=2)
+def test_end_of_a_hold_fails_if_the_site_switches_back(world) -> None:
+    assert deploy_per_site(world, "db", 1) == ExitCode.OK
+    assert run(world, "rollout hold shop --site b") == ExitCode.OK
+    values = {"fault": "", "site": {"b": {"fault": "crash"}}}
+    workloads = {"store": app(2, "@{fault}") | STRICT}
+    assert deploy(world, workloads, rollout=QUICK, values=values) == ExitCode.OK
+    for _ in range(2):
+        assert run(world, "rollout hold shop --site b --off") == ExitCode.ROLLOUT_FAILED
+        assert builds(world.run_for(30)) == {"a": "2", "b": "1"}
+        assert run(world, "rollout hold shop --site b") == ExitCode.OK
+
+
+@sites(a=1, b=1)
+def test_deploy_fails_while_a_site_stays_down(world) -> None:
+    values = {"fault": "", "site": {"b": {"fault": "crash"}}}
+    for build in (1, 2):
+        workloads = {"db": app(build, "@{fault}")}
+        assert deploy(world, workloads, rollout=QUICK, values=values) == ExitCode.ROLLOUT_FAILED
+        world.run_for(60)
+    assert (phase(world), builds(world)["a"]) == ("done", "2")

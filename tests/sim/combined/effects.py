@@ -61,17 +61,14 @@ def _current_runs(facts: Facts, slot: str, workload: Workload) -> list[Container
 def _deploy_excuses(facts: Facts, revision: Deployment, slot: str, process: Process) -> Excuses:
     """Return why a deploy may succeed without a replica, although its devices are online."""
     workload = dict(facts.slots(revision))[slot]
-    runs = [each for each in facts.runs(revision.name) if each.slot == slot]
     was_ready = any(map(facts.was_ready, _current_runs(facts, slot, workload)))
     is_paused = _may_be_paused(facts, revision, workload, process.began_at)
     allowed = facts.allowed_devices(slot, workload)
-    is_failing = not workload.run and _fails_with_both_revisions(facts, revision, runs)
     devices = _awaited_devices(facts, slot, workload)
     lacks_need = _needs_failing_service(facts, revision, workload, devices)
     return {
         Allowance.CORDONED: "@" in slot and not allowed <= facts.schedulable_devices(),
         Allowance.NOT_VERIFIED: is_paused and (was_ready or "not verified" in process.output),
-        Allowance.ALREADY_FAILING: is_failing,
         Allowance.NEED_FAILING: lacks_need and "partly deployed" in process.output,
     }
 

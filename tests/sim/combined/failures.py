@@ -109,9 +109,6 @@ class Allowance(StrEnum):
     )
     OFFLINE_REPLICA = f"a deploy without a rollout has left out an offline device {UNDOCUMENTED}"
     NOT_VERIFIED = "a replica is outside its hours (guides/deploy.md#operating-hours)"
-    ALREADY_FAILING = (
-        "a service fails in both revisions (guides/rollouts.md#effect-on-other-devices)"
-    )
     NEED_FAILING = (
         "a dependency fails in both revisions (guides/rollouts.md#effect-on-other-devices)"
     )

@@ -241,6 +241,15 @@ def stuck_replicas_problem(rollout: RolloutView) -> str:
     return f"{subject}: {problem}; to retry, {retry}"
 
 
+def broken_replicas_problem(rollout: RolloutView) -> str:
+    """Return an error if replicas are down after a finished revision, as before it, or ""."""
+    failed = failed_replicas(rollout)
+    down = join_truncated(f"{e.slot} on {e.node}" for e in failed if e.online and not e.healthy)
+    problem = f"revision {rollout.version} of {rollout.name} is deployed, but has not repaired"
+    remedy = f"deploy a fix, or choose a revision from `edgectl rollout history {rollout.name}`"
+    return f"{problem} {down}; {remedy}" if down else ""
+
+
 def failed_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
     """Return the replicas on which the new revision failed."""
     return tuple(each for each in rollout.units if each.bad)

@@ -262,6 +262,8 @@ class Update(RevisionStep, kw_only=True):
         problem = outcome.stuck_replicas_problem(view)
         if self.tracker.is_compose and self.is_staged:
             problem = problem or stability.failing_replicas_problem(status)
+        if self.is_staged:
+            problem = problem or outcome.broken_replicas_problem(view)
         if not self.allow_unplaced:
             problem = problem or self._omitted_replicas_problem(view, status)
         if problem:

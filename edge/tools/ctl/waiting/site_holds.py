@@ -87,9 +87,12 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
         unplaced = {each.slot for each in status.unplaced}
         online = [e for e in replicas if e.state != "unknown" and e.slot not in unplaced]
         pending = [row for row in online if not self._is_settled(row, revision)]
-        if failed := [
+        failed = [
             f"{e.replica}: {e.reason or e.state}" for e in pending if _has_failed(e, revision)
-        ]:
+        ]
+        if pending and rollout and rollout.phase == "done":  # the site may have switched back
+            failed = failed or [e.slot for e in rollout.units if e.bad and e.site == order.site]
+        if failed:
             advice = f"`edgectl rollout hold {order.name} --site {order.site} --to N` runs another"
             problem = f"revision {revision} failed at site {order.site}: {join_truncated(failed)}"
             return Progress("failed", f"{problem}; {advice}")

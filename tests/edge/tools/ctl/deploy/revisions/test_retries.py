@@ -117,10 +117,8 @@ def test_deploy_fails_if_a_device_works_only_with_the_old_revision():
     assert "edgectl rollout undo web --to 2" in deploy(PARTIAL).summary
 
 
-def test_deploy_only_warns_about_a_device_that_fails_with_both_revisions():
-    progress = deploy(replace(PARTIAL, units=(proved(1), bad(2, healthy=False))))
-    assert progress.state == "done"
-    assert "warning:" in progress.summary
+def test_deploy_fails_if_a_device_fails_with_both_revisions():
+    assert deploy(replace(PARTIAL, units=(proved(1), bad(2, healthy=False)))).state == "failed"
 
 
 def test_status_and_doctor_report_a_device_that_rolled_back_alone():
