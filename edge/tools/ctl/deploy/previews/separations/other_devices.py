@@ -4,7 +4,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from edge.documents import Deployment
 from edge.model import Workload, control_labels
-from edge.names import NodeName, Slot, deployment_of, parts_of, replica_of, workload_of
+from edge.names import (
+    NodeName,
+    Slot,
+    deployment_of,
+    parts_of,
+    replica_of,
+    site_and_number,
+    workload_of,
+)
 from edge.placement import (
     Held,
     NodeView,
@@ -22,32 +30,66 @@ from edge.tools.ctl.deploy.previews.separations.stored_data import DataChange, D
 from edge.util.text_utils import join_truncated
 
 COPY_REMEDY = "to take it along, use `edgectl volumes backup` and `edgectl volumes restore`"
+_NEW_SITE = "*"
 
 
 def find_moved_replicas(change: DataChange) -> Iterator[Separation]:
     """Yield the replicas that would start on another device, or be forbidden on their own."""
     after = change.inputs.after
-    owned = {(workload_of(each.slot), each.node.name) for each in change.owners}
     hosts = {(workload_of(slot), node) for slot, node in change.targets.items()}
     known = {each.slot for each in change.owners}
-    fresh = {  # a new replica of each workload; one that has a device takes precedence
-        workload_of(slot): slot
-        for slot, node in change.targets.items()
-        if slot not in known and (workload_of(slot), node) not in owned
-    }
+    fresh = _index_new_replicas(change)
     for owner in change.owners:
         for successor, workload in change.successors(owner):
             slot: Slot | None = successor
             if successor not in change.targets:  # `every` or `sites` gives it other replica IDs
                 is_kept = (workload.name, owner.node.name) in hosts
                 has_copy = workload.leader and known & change.targets.keys()
-                slot = None if is_kept or has_copy else fresh.get(workload.name)
+                slot = None if is_kept or has_copy else _find_heir(fresh, owner, workload)
             if slot is None or change.targets[slot] == owner.node.name:
                 continue
             if volumes.services_sharing_volume(after.workloads, workload):
                 continue  # a job follows its service
             if separation := _check_move(change, owner, slot):
                 yield separation
+
+
+def _index_new_replicas(change: DataChange) -> dict[tuple[str, str], Slot]:
+    """Return a new replica for each workload and site; one that has a device takes precedence.
+
+    The site of a numbered replica is "". `_NEW_SITE` stands for any site that has no data yet.
+    """
+    owned = {(workload_of(each.slot), each.node.name) for each in change.owners}
+    known = {each.slot for each in change.owners}
+    sites_with_data = {each.node.site for each in change.owners}
+    fresh = {}
+    for slot, node in change.targets.items():
+        name = workload_of(slot)
+        if slot in known or (name, node) in owned:
+            continue
+        device = change.inputs.nodes.get(NodeName(slot.partition("@")[2]))
+        site = device.site if device else site_and_number(slot)[0]
+        fresh[name, site] = slot
+        if site not in sites_with_data:
+            fresh[name, _NEW_SITE] = slot
+    return fresh
+
+
+def _find_heir(
+    fresh: Mapping[tuple[str, str], Slot], owner: DataOwner, workload: Workload
+) -> Slot | None:
+    """Return the new replica that continues ``owner``, whose own ID is not in the plan.
+
+    A replica at a held site is not in the plan either, and nothing replaces it. A site's data is
+    expected at another site only if the workload leaves the first, and the other has no data.
+    """
+    is_numbered = parts_of(owner.slot)[1] == "."
+    if not workload.every:
+        return None if is_numbered else fresh.get((workload.name, ""))
+    if local := fresh.get((workload.name, owner.node.site)):
+        return local
+    is_leaving = is_numbered or _exclusion([workload], owner.node)
+    return fresh.get((workload.name, _NEW_SITE)) if is_leaving else None
 
 
 def _check_move(change: DataChange, owner: DataOwner, slot: Slot) -> Separation | None:
