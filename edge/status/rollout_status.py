@@ -1,11 +1,11 @@
 """Reads the API's status of a rollout, for both `edgectl`'s commands and `edge.health`."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import islice
 
 from edge.api.deployments import RolloutRow, SwitchRow, UnitRow
 from edge.api.nodes import ReplicaRow
-from edge.documents import Deployment
+from edge.documents import Deployment, schemas
 from edge.model import control_labels, switches
 from edge.model.conditions import BUSY_HOLD, COPIES_HOLD, UNVERIFIED_HARDWARE, WINDOW_HOLD
 from edge.names import workload_of
@@ -19,7 +19,7 @@ MAX_SITES_IN_DETAIL = 5
 ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
 ROLLBACK_PHASES = ROLLED_BACK_PHASES | {"going-back"}
 """The phases during and after a rollback."""
-REPAIR_ADVICE = "bring the device back, or switch it off and run `edgectl node revoke`"
+REPAIR_ADVICE = "reconnect or repair the device, or switch it off and run `edgectl node revoke`"
 SWITCH_REMEDIES = {
     switches.OFFLINE: f"{REPAIR_ADVICE}; `edgectl deploy --now` switches without it",
     switches.NEEDED: REPAIR_ADVICE,
@@ -51,6 +51,18 @@ def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
     cause = "the devices that tested the revision were revoked, or their reports are unusable"
     problem = f"{join_truncated(rollout.stranded)} cannot {verb} without health reports: {cause}"
     return problem, f"edgectl rollout {action} {rollout.name}"
+
+
+def describe_recovery(names: Sequence[str]) -> str:
+    """Return what ends a wait for offline or sick devices, to follow the word "until"."""
+    event = "recovers or is revoked" if len(names) == 1 else "recover or are revoked"
+    return f"{join_truncated(names)} {event}"
+
+
+def describe_upgrade(names: Sequence[str]) -> str:
+    """Return what ends a wait for devices that cannot switch yet, to follow the word "until"."""
+    event = "has finished its" if len(names) == 1 else "have finished their"
+    return f"{join_truncated(names)} {event} upgrade from {schemas.OLDEST_RELEASE}"
 
 
 def switch_remedy(code: str, rows: Iterable[SwitchRow]) -> str | None:

@@ -9,7 +9,7 @@ from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
 from hub.placement.moves import SiteKey
 from hub.placement.site_revisions import has_finished, has_stopped, is_blocked
-from hub.placement.switch_gate import SiteWait
+from hub.placement.switch_gate import SiteWait, describe_silent
 from hub.placement.switches import Switches
 
 SITE_OFFLINE = SiteWait(NEEDED, "waits until its devices are back")
@@ -48,8 +48,8 @@ def _barrier_wait(switch: Switch, devices: Sequence[DeviceStatus]) -> SiteWait |
         is_unstarted = bool(devices) and len(unfinished) == len(devices)
         return SITE_OFFLINE if is_unstarted else None
     if running and not any(each.is_working for each in running):
-        names = join_truncated(each.name for each in running)
         if not is_blocked(switch, devices):
+            names = join_truncated(each.name for each in running)
             return SiteWait(SWITCHING, f"waits until the old leases of {names} have expired")
-        return SiteWait(BLOCKED, f"cannot start its new replicas until {names} is back, or revoked")
+        return SiteWait(BLOCKED, f"cannot start its new replicas until {describe_silent(running)}")
     return SiteWait(SWITCHING, "is stopping its old replicas")

@@ -16,17 +16,18 @@ No switch begins at a site with a device that runs 0.6.0 or is on trial. A held 
 to the revision of its hold, and never together with other sites.
 """
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct, field
 
-from edge.documents import Assignment, Deployment, Voters, schemas
+from edge.documents import Assignment, Deployment, Voters
 from edge.model import conditions
 from edge.model.switches import HELD, NEEDED, OFFLINE, OUTDATED, PREPARING, TURN, UNSCHEDULABLE
 from edge.names import NodeName, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Placement, layouts
 from edge.placement.layouts import LayoutChange
 from edge.placement.quorum import quorum_size
+from edge.status.rollout_status import describe_recovery, describe_upgrade
 from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
@@ -113,6 +114,13 @@ def find_waits(inputs: GateInput) -> dict[SiteKey, SiteWait]:
     return waits
 
 
+def describe_silent(devices: Sequence[DeviceStatus]) -> str:
+    """Return what ends a wait for devices that do not work, and which of them are sick."""
+    recovery = describe_recovery([each.name for each in devices])
+    sick = join_truncated(f"{each.name} is sick" for each in devices if each.sickness)
+    return f"{recovery} ({sick})" if sick else recovery
+
+
 def _is_older(inputs: GateInput, name: str, site: str) -> bool:
     own = inputs.lagging.get((name, site)) or inputs.lagging[name, ANY_SITE]
     return inputs.target(name, site).version < own.version
@@ -137,9 +145,8 @@ def _waits(
 ) -> Iterator[SiteWait]:
     name, site = key
     devices = inputs.sites[site].devices
-    if names := join_truncated(e.name for e in devices if e.schema < layouts.SWITCH_SCHEMA):
-        release = schemas.OLDEST_RELEASE
-        yield SiteWait(OUTDATED, f"waits until {names} has finished its upgrade from {release}")
+    if outdated := [each.name for each in devices if each.schema < layouts.SWITCH_SCHEMA]:
+        yield SiteWait(OUTDATED, f"waits until {describe_upgrade(outdated)}")
     if any(device.device in inputs.last and inputs.last[device.device].ahead for device in devices):
         yield SiteWait(NEEDED, "waits until its devices connect after their offline bundle")
     if _skips_gate(inputs, name, site):
@@ -151,7 +158,7 @@ def _waits(
     if silent := [each for each in devices if not each.is_working]:
         owned = (each for device in silent for each in _workloads_on(inputs, name, device))
         blocked = change.blocked_workloads(owned, has_quorum=_has_quorum(inputs, site))
-        reason = f"waits until {join_truncated(each.name for each in silent)} is back, or revoked"
+        reason = f"waits until {describe_silent(silent)}"
         if blocked or unschedulable or len(silent) == len(devices):
             yield SiteWait(NEEDED, reason)
         elif not is_urgent:

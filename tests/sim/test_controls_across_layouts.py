@@ -64,6 +64,13 @@ def test_stop_is_refused_if_the_other_name_is_uncertain(world) -> None:
     assert not running(world)
 
 
+@two_sites
+def test_stop_of_a_name_that_a_held_site_lacks_names_the_held_revision(world) -> None:
+    leave_site_behind(world, {"db": DB}, {"store": DB})
+    assert command(world, "stop shop/store --site a") == ExitCode.NOT_FOUND
+    assert all(each in last_output(world) for each in ("held on revision 1", "db"))
+
+
 def test_stop_at_a_site_is_refused_while_it_runs_the_workload_as_numbered(world) -> None:
     leave_site_behind(world, {"db": REPLICATED}, {"db": DB}, is_held=False)
     assert command(world, "stop shop/db --site a") == ExitCode.FAILURE

@@ -5,13 +5,14 @@ import re
 import pytest
 
 from edge.health import Kind
+from edge.names import workload_of
 from edge.tools.ctl.commands import volumes_promote
 from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim.simulation import Simulation
 from tests.sim import commands
 from tests.sim.combined import diagnosis
-from tests.sim.commands import CRASH, ROLLOUT, deploy, last_output, run
-from tests.sim.switching import DB, WEB, plan, running
+from tests.sim.commands import CRASH, DATA, ROLLOUT, deploy, last_output, run
+from tests.sim.switching import DB, SITE_A, WEB, plan, running
 from tests.sim.volume_calls import volume_calls
 
 world = commands.world
@@ -96,3 +97,65 @@ def test_plan_after_a_rollback_compares_with_the_running_revision(world) -> None
     parts = plan(world.run_for(20), {"store": DB}, rollout=ROLLOUT)["parts"]
     assert {each["name"]: each["kind"] for each in parts} == {"db": "removed", "store": "added"}
     assert not plan(world, {"db": DB}, rollout=ROLLOUT)["parts"]
+
+
+@with_a_small_site
+@pytest.mark.parametrize("db", [DB, DATA | {"every": "*"}], ids=["per-site", "per-device"])
+def test_renames_do_not_claim_the_data_of_a_held_site(world, db) -> None:
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    assert run(world.run_for(20), "rollout hold shop --site a --yes") == ExitCode.OK
+    held = {slot: node for slot, node in running(world).items() if node != "n4"}
+    for name in ("store", "ledger", "journal"):
+        assert deploy(world.run_for(20), {name: db}) == ExitCode.OK, last_output(world)
+        (renamed,) = running(world).items() - held.items()
+        assert (workload_of(renamed[0]), renamed[1]) == (name, "n4")
+        assert held.items() <= running(world).items()
+
+
+@pytest.mark.parametrize("world", [{"a": 3, "b": 1}, {"a": 3}], indirect=True, ids=["two", "one"])
+@pytest.mark.parametrize("together", [True, False], ids=["together", "apart"])
+def test_rename_at_an_offline_site_only_waits_for_the_site(world, together) -> None:
+    web = WEB | {"failover": "strict"}
+    assert deploy(world, {"app": web, "db": DB}, together=together) == ExitCode.OK
+    world.run_for(20)
+    for name in SITE_A:
+        world.nodes[name].cut_power()
+    world.run_for(60)
+    code = deploy(world, {"app": web, "store": DB}, "--timeout 15s", together=together)
+    output = last_output(world)
+    assert code == ExitCode.TIMED_OUT, output
+    assert "site a will not switch" in output
+    assert not re.search("cannot place|leave-data|promote|n3 (is|has|recovers)", output), output
+    for name in SITE_A:
+        world.nodes[name].boot()
+    assert "shop/store~a" in running(world.run_for(200))
+
+
+def test_wait_for_a_sick_device_names_its_fault(world) -> None:
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    sick = max(SITE_A - {*running(world.run_for(20)).values()})
+    world.nodes[sick].sickness.begin("read-only")
+    assert deploy(world.run_for(120), {"store": DB}, "--timeout 15s") == ExitCode.TIMED_OUT
+    output = last_output(world)
+    assert f"{sick} is sick" in output, output
+    assert not re.search("(is|device) back", output)
+
+
+@pytest.mark.parametrize(
+    ("world", "action"),
+    [({"a": 3}, "abort"), ({"a": 3, "b": 1}, "undo")],
+    indirect=["world"],
+    ids=["abort", "undo"],
+)
+def test_rollback_lets_a_copy_replace_the_dead_owner(world, action, monkeypatch) -> None:
+    monkeypatch.setattr(volumes_promote, "_describe_loss", lambda *_: "")
+    assert deploy(world, {"db": MANUAL, "web": WEB}) == ExitCode.OK
+    lose_owner(world)
+    promotion = advised_command(world)
+    assert deploy(world, {"store": MANUAL, "web": WEB}, "--timeout 15s") == ExitCode.TIMED_OUT
+    # An undo is a deploy, and waits for the replica of the dead owner.
+    expected = ExitCode.TIMED_OUT if action == "undo" else ExitCode.OK
+    assert run(world, f"rollout {action} shop --yes") == expected, last_output(world)
+    with volume_calls(world.run_for(30)):
+        assert run(world, f"{promotion} --yes") == ExitCode.OK, last_output(world)
+    assert "shop/db~a" in running(world.run_for(40))

@@ -88,11 +88,12 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool, verb: str = 
     fleet.require_permitted(newest.name, problem)
     running = _running_revisions(fleet, newest)
     in_use = _revisions_in_use(fleet, newest, running[0], site)
-    if site in site_stops.fetch_holds(fleet.snapshot, newest.name) and in_use:
+    deployment = _with_all_workloads(*running, *in_use, newest)
+    note = ""
+    if in_use and (held_at := site_stops.fetch_holds(fleet.snapshot, newest.name).get(site)):
         deployment = replace(newest, workloads=_with_all_workloads(*in_use).workloads)
-    else:
-        deployment = _with_all_workloads(*running, *in_use, newest)
-    selected = {each.name for each in targets.matching_workloads(deployment, target)}
+        note = f"at site {site} (held on revision {held_at})"
+    selected = {each.name for each in targets.matching_workloads(deployment, target, note)}
     name = target.partition("/")[2]
     names = _covered_names(in_use, name, site, problem, is_stop=is_stop) if name else set()
     orders = site_stops.fetch_stops(fleet.snapshot, newest.name)
@@ -114,10 +115,8 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool, verb: str = 
         raise ConfigError(f"{problem}: {error}") from error
     inactive = [] if site == ALL_SITES else _stopped_everywhere(fleet, newest, selected)
     if inactive and not is_stop and before is None:
-        advice = f"run `edgectl start {target}` without --site"
-        raise ConfigError(
-            f"{problem}: {join_truncated(inactive)} is stopped at all sites; {advice}"
-        )
+        cause = f"{join_truncated(inactive)} is stopped at all sites"
+        raise ConfigError(f"{problem}: {cause}; run `edgectl start {target}` without --site")
     warnings = [
         *(_stop_warnings(newest, document, devices) if is_stop else _start_warnings(inactive))
     ]

@@ -61,11 +61,15 @@ def site_choice_notices(rows: Iterable[ReplicaRow], text: str) -> Iterator[str]:
         yield f"{text} runs at {len(sites)} sites; using {slot}"
 
 
-def matching_workloads(deployment: Deployment, target: str) -> list[Workload]:
-    """Return the workloads that ``DEPLOYMENT[/WORKLOAD]`` names; raise if there is none."""
+def matching_workloads(deployment: Deployment, target: str, note: str = "") -> list[Workload]:
+    """Return the workloads that ``DEPLOYMENT[/WORKLOAD]`` names; raise if there is none.
+
+    The error ends with ``note``.
+    """
     _, has_workload, name = target.partition("/")
     selected = [each for each in deployment.workloads if not has_workload or each.name == name]
     if not selected:
         known = join_truncated(deployment.workloads_by_name)
-        raise not_found(f"cannot find workload {name!r} in {deployment.name}, which has {known}")
+        problem = f"cannot find workload {name!r} in {deployment.name}, which has {known}"
+        raise not_found(f"{problem} {note}".rstrip())
     return selected

@@ -55,6 +55,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = mark_kept_containers(plan, before, deployment, older, impact_input.nodes)
     rows = request.expected_status(fleet.snapshot)
     plan = _add_switches(fleet, plan, impact_input, planned)
+    plan, unplaced = switch_plan.without_switch_waits(plan, deployment, planned.placement)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input)
@@ -93,9 +94,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         deployment=deployment,
         before=before,
         running=planned.running,
-        plan=by_site.add_site_overview(
-            plan, impact_input, planned.placement.unplaced, planned.failover.documents
-        ),
+        plan=by_site.add_site_overview(plan, impact_input, unplaced, planned.failover.documents),
         secret_changes=sealed,
         impact_input=impact_input,
         voters=planned.failover.documents,

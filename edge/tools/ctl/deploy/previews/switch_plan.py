@@ -1,17 +1,19 @@
 """Predicts the layout switches of a deploy (`edge.placement.layouts`), and describes them."""
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from functools import cache
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.nodes import ReplicaRow
-from edge.documents import Deployment, schemas
+from edge.documents import Deployment
 from edge.names import NodeName, workload_of
-from edge.placement import NodeView, Unplaced, layouts
+from edge.placement import NodeView, Placement, Unplaced, explain, layouts
+from edge.placement.assignment import explain_together
 from edge.placement.layouts import LayoutChange
 from edge.placement.quorum import quorum_size
+from edge.status.rollout_status import describe_recovery, describe_upgrade
 from edge.tools.ctl.deploy.previews.impact import ImpactInput
 from edge.tools.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteSwitch
 from edge.util.text_utils import join_truncated, names_by_reason
@@ -95,6 +97,35 @@ def _blocked_workloads(
     return tuple(sorted(blocked | change.blocked_workloads(silent, has_quorum=has_quorum)))
 
 
+def without_switch_waits(
+    plan: DeployPlan, after: Deployment, placed: Placement
+) -> tuple[DeployPlan, Sequence[Unplaced]]:
+    """Return the plan and the unschedulable replicas, without those that only await a switch.
+
+    Their site keeps its old replicas until the device with their data is back.
+    """
+    waiting = (each for each in plan.switches if each.blocked and not each.skips_gate)
+    starts = {name: each.starts for each in waiting for name in each.offline}
+    awaited = {
+        each.slot
+        for each in placed.unplaced
+        if each.data_node in starts
+        if after.together or workload_of(each.slot) in starts[each.data_node]
+    }
+    if not awaited:
+        return plan, placed.unplaced
+    unplaced = tuple(each for each in placed.unplaced if each.slot not in awaited)
+    failures = unplaced + placed.unmatched
+    names = set(map(workload_of, awaited))
+    plan = replace(
+        plan,
+        unplaced=tuple(map(explain, failures)),
+        unplaced_summary=tuple(explain_together(failures)),
+        hopeless=tuple(each for each in plan.hopeless if each not in names),
+    )
+    return plan, unplaced
+
+
 def skip_gates(plan: DeployPlan, sites: Container[str] | None = None) -> DeployPlan:
     """Return a plan in which these sites wait for no offline device.
 
@@ -122,20 +153,20 @@ def describe_switches(switches: Sequence[SiteSwitch]) -> Iterator[str]:
     for effect, sites in names_by_reason((e.site, _describe_effect(e)) for e in switches).items():
         yield f"layout switch at {join_truncated(sites)}: {effect}"
     yield from _offline_warnings(switches)
-    if outdated := _list_waiting((each.site, each.outdated) for each in switches):
-        yield f"warning: {outdated} has finished its upgrade from {schemas.OLDEST_RELEASE}"
+    if outdated := _list_waiting({e.site: e.outdated for e in switches}, describe_upgrade):
+        yield f"warning: {outdated}"
 
 
 def _offline_warnings(switches: Sequence[SiteSwitch]) -> Iterator[str]:
     waiting = [each for each in switches if not each.skips_gate]
-    if offline := _list_waiting((each.site, each.offline) for each in waiting):
+    if offline := _list_waiting({each.site: each.offline for each in waiting}, describe_recovery):
         if blocked := _list_blocked(waiting):
-            yield f"warning: {offline} is back or revoked, because {blocked} needs that"
+            yield f"warning: {offline}, because {blocked} needs that"
         else:
-            yield f"warning: without --now, {offline} is back or revoked"
+            yield f"warning: without --now, {offline}"
     stopping = [each for each in switches if each.skips_gate and each.blocked]
-    if devices := join_truncated(name for each in stopping for name in each.offline):
-        yield f"warning: {_list_blocked(stopping)} will be down until {devices} is back or revoked"
+    if devices := [name for each in stopping for name in each.offline]:
+        yield f"warning: {_list_blocked(stopping)} will be down until {describe_recovery(devices)}"
 
 
 def _list_blocked(switches: Sequence[SiteSwitch]) -> str:
@@ -150,7 +181,11 @@ def _describe_effect(switch: SiteSwitch) -> str:
     return f"{effect}; all sites switch together" if switch.is_joint else effect
 
 
-def _list_waiting(devices_by_site: Iterable[tuple[str, Sequence[str]]]) -> str:
-    waiting = {site: devices for site, devices in devices_by_site if devices}
-    names = join_truncated(name for devices in waiting.values() for name in devices)
-    return names and f"site {join_truncated(waiting)} will not switch until {names}"
+def _list_waiting(
+    devices_by_site: Mapping[str, Sequence[str]], describe: Callable[[Sequence[str]], str]
+) -> str:
+    waiting = {site: devices for site, devices in devices_by_site.items() if devices}
+    names = [name for devices in waiting.values() for name in devices]
+    return (
+        f"site {join_truncated(waiting)} will not switch until {describe(names)}" if names else ""
+    )
