@@ -16,7 +16,7 @@ from hub.api import permissions, requests
 from hub.api.openapi import Route, query_param
 from hub.api.permissions import Access
 from hub.intake.writer import StateWriter
-from hub.readings import total_tables
+from hub.readings import reachability, total_tables
 from hub.readings.increases import DeletedRange
 from hub.readings.records import StoredSeries
 
@@ -173,7 +173,11 @@ class SeriesRoutes:
     async def _select(self, request: Request, *, with_expired: bool) -> list[SeriesRow]:
         now = self.writer.clock()
         view = self.writer.state.view(now)
-        rows = self.writer.series.rows(view, now)
+        rows = reachability.mark_unreachable(
+            self.writer.series.rows(view, now),
+            {name for name, each in view.statuses.items() if not each.is_reporting},
+            has_broker=not self.writer.state.broker_problem,
+        )
         if with_expired:  # a series may expire in between, and be in both
             expired = await self.writer.series.expired_rows(view, now)
             rows = list({row.id: row for row in (*rows, *expired)}.values())

@@ -25,13 +25,13 @@ from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages import filters, metrics, series_table
 from hub.dashboard.pages.metrics import MetricsSelection
 from hub.dashboard.parts.device_charts import draw_device_charts
-from hub.dashboard.parts.series import mark_stale, sort_by_name
+from hub.dashboard.parts.series import sort_by_name
 from hub.dashboard.parts.times import TimeFormatter
 from hub.dashboard.parts.update_marks import UpdateLog
 from hub.dashboard.redaction import GUEST_QUERY_SUFFIX
 from hub.intake.writer import StateWriter
 from hub.keys import links
-from hub.readings import site_history
+from hub.readings import reachability, site_history
 from hub.readings.records import StoredSeries
 from hub.store.database import STORED_EVENTS_MAX
 
@@ -77,10 +77,9 @@ class ChartLoader:
     def _rows(self, snapshot: DashboardSnapshot) -> list[SeriesRow]:
         """Return all series. One whose readings cannot reach the hub has no current value."""
         rows = self._writer.series.rows(snapshot.rollouts.fleet, self._writer.clock())
-        if snapshot.lacks_broker or snapshot.recovering:
-            return list(map(mark_stale, rows))
         lost = {e.name for e in snapshot.devices.values() if e.state in UNREACHABLE_STATES}
-        return [mark_stale(each) if each.node in lost else each for each in rows]
+        has_broker = not (snapshot.lacks_broker or snapshot.recovering)
+        return reachability.mark_unreachable(rows, lost, has_broker=has_broker)
 
     def select(self, path: str, query: str, rows: Sequence[SeriesRow]) -> MetricsSelection:
         page_filters = filters.parse_page_filters(query)

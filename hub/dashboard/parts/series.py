@@ -3,8 +3,6 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 
-from msgspec.structs import replace
-
 from edge import names
 from edge.api.series import SeriesRow
 from edge.telemetry.metric_units import unit_of
@@ -34,13 +32,6 @@ def current_value(row: SeriesRow) -> float | None:
 
 def is_stale(row: SeriesRow) -> bool:
     return current_value(row) is None
-
-
-def mark_stale(row: SeriesRow) -> SeriesRow:
-    """Return a series without its current value. An alert stays."""
-    if is_alerting(row):
-        return replace(row, value=None, low=None, high=None)
-    return replace(row, value=None, low=None, high=None, state="stale", limit=None)
 
 
 def filter_series(

@@ -73,6 +73,11 @@ async def test_emits_an_event_that_names_the_caller(writer, ask):
     assert any(each.text.startswith("operator opened a remote call") for each in events)
 
 
+async def test_refuses_a_new_call_while_the_broker_is_lost(writer, ask):
+    writer.state.broker_problem = "timed out"
+    assert reason(await ask("POST", CALLS_PATH, frame())) == (409, "not-connected")
+
+
 async def test_reports_a_disconnected_device_without_waiting(writer, ask):
     await ask("POST", CALLS_PATH, frame())
     topic = f"edge/v1/{FLEET}/nodes/n1/status"

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from edge.documents import Scope
+from hub.fleet.devices import DevicePresence
 from tests.support import blob_hub, offline_hub
 from tests.support import builders as a
 from tests.support.deploy_keys import key_list
@@ -78,6 +79,19 @@ def test_a_scope_reads_its_devices_and_deletes_only_its_deployments(hub):
 def test_series_can_be_selected_by_state(hub):
     assert sensors(ask(hub, "GET", "?state=stale,ok")) == "cab"
     assert not sensors(ask(hub, "GET", "?state=above,below"))
+
+
+@pytest.mark.parametrize("lost", ["broker", "device"])
+def test_a_series_that_cannot_reach_the_hub_has_no_current_value(hub, lost):
+    state = hub.writer.state
+    device = state.ledger.names["n1"]
+    offline_hub.report(hub.writer, a.Device("n1"))
+    assert sensors(ask(hub, "GET", "?state=ok")) == "cab"
+    if lost == "broker":
+        state.broker_problem = "timed out"
+    else:
+        state.presence[device] = DevicePresence(is_online=False, at=hub.writer.clock())
+    assert {(e["state"], e["value"]) for e in ask(hub, "GET").json["series"]} == {("stale", None)}
 
 
 def test_totals_have_pages_and_the_access_rules_of_points(hub):

@@ -10,7 +10,7 @@ def test_dashboard_tells_a_failed_revision_from_a_replaced_one():
     for number in (3, 4):
         hub.take(version(number, fallback=1))
         hub.decide()
-    badges = {revision.version: badge for revision, badge, _ in page(hub).revisions}
+    badges = {each.revision.version: each.badge for each in page(hub).revisions}
     assert (badges[2], badges[3]) == ("warning", None)
 
 

@@ -81,7 +81,8 @@ def _breaks_order(
         has_new_rows = _has_other_row(facts, running, new) and _has_other_row(facts, started, old)
         is_successor = program(facts.workload(running)) == program(facts.workload(started))
         is_replaced = is_successor and running.slot not in dict(facts.slots(new))
-        is_same = is_replaced or running.slot == started.slot
+        has_state = _row(facts, running).has_state or _row(facts, started).has_state
+        is_same = (is_replaced and has_state) or running.slot == started.slot
         return running.node == started.node and has_new_rows and is_same
     if running.node == started.node:
         return True

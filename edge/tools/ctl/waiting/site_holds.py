@@ -11,6 +11,7 @@ from edge.model import conditions
 from edge.status.rollout_status import ROLLBACK_PHASES, describe_switches
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.output.exits import ExitCode
+from edge.tools.ctl.rollout import drain_status
 from edge.tools.ctl.rollout.all_at_once import MAX_RESTARTS_BEFORE_FAILURE
 from edge.tools.ctl.waiting.operation import Operation, Progress
 from edge.util.text_utils import join_truncated
@@ -102,8 +103,7 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
         if not pending:
             return Progress("done")
         waits = describe_switches(each for each in status.switches if each.site == order.site)
-        lines = [f"{e.replica} on {e.node or '-'}: {e.state} {e.reason}".rstrip() for e in pending]
-        return Progress("running", lines=[*waits, *lines])
+        return Progress("running", lines=[*waits, *drain_status.format_replicas(pending)])
 
     def _is_settled(self, row: ReplicaRow, revision: int) -> bool:
         if not row.revision == row.wanted == revision:

@@ -93,8 +93,7 @@ def _is_reported(row: ReplicaRow) -> bool:
 
 
 def _still_waiting(pending: list[ReplicaRow]) -> Progress:
-    lines = (f"{e.replica} on {e.node or '-'}: {e.state} {e.reason}".rstrip() for e in pending)
-    return Progress("running", lines=list(lines))
+    return Progress("running", lines=list(drain_status.format_replicas(pending)))
 
 
 def _describe_rollbacks(replicas: list[ReplicaRow]) -> dict[str, str]:
@@ -153,7 +152,7 @@ class StartReceived(Operation[FleetRows], kw_only=True):
             if row.state != "unknown" and not conditions.is_stopped(row)
         }
         if names := join_truncated(sorted(behind & unconfirmed)):
-            return Progress("running", lines=[f"waiting for {names} to confirm the start"])
+            return Progress("running", lines=[f"waiting for {names} to confirm the command"])
         return Progress("done")
 
     @property
