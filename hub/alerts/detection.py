@@ -120,7 +120,7 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
         if all(each.kind in NOTIFY_ONCE_KINDS for each in group):
             entry = structs.replace(
                 entry,
-                occurrence=f"{subject} {first.code}",
+                occurrence=f"{subject} {max(each.code for each in group)}",
                 is_over=first.severity == "uncertain",
                 only_sustains=first.sites <= silenced,
             )

@@ -18,6 +18,7 @@ from edge.health import FleetRows, Problem, sensors
 from edge.health.rows import SeriesExcursion, SilentSensor
 from edge.telemetry.series import SeriesKey
 from edge.trust import Ledger
+from hub.alerts.detection import NOTIFY_ONCE_KINDS
 from hub.alerts.lifecycle import SENSOR_KINDS
 from hub.readings import site_history
 from hub.readings.records import StoredSeries
@@ -113,8 +114,11 @@ def _restate_all(problems: Iterable[Problem], rows: FleetRows) -> Iterator[Probl
         if subject.deployment and (site, subject.deployment) not in deployed:
             continue
         name = _name_subject(problem, site, rows.ledger)
+        # The volumes of a deployment share one subject here, but each must raise the alert.
+        is_once = problem.kind in NOTIFY_ONCE_KINDS
         yield replace(
             problem,
+            code=f"{subject.name} {problem.code}" if is_once else problem.code,
             subject=replace(subject, name=name, site=site),
             summary=f"{name} {SUMMARIES.get(alert, f'has an alert: {alert}')}",
             advice="",

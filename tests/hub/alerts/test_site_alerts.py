@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from edge.errors import ConfigError
-from edge.model import DeviceProblem
+from edge.model import DeviceProblem, VolumeStatus
 from edge.model.metrics import AlertRule
 from edge.telemetry.series import BatchSeries, SeriesBatch
 from hub.alerts.loop import AlertEvaluator
@@ -225,3 +225,14 @@ async def test_a_mistyped_site_raises_an_alert_for_the_fleet_only(hub):
 def test_sites_must_be_a_list_of_names(sites):
     with pytest.raises(ConfigError, match="sites"):
         receivers.parse_receivers(f'[webhook.a]\nurl = "https://a"\nsites = {sites}'.encode(), "f")
+
+
+async def test_each_replaced_volume_raises_the_sites_alert_as_it_does_the_fleets(hub):
+    for number in (1, 2):
+        name = f"data-diverged-{number}"
+        volumes = (VolumeStatus(deployment="app", volume=name, divergence="replaced"),)
+        for stored in (volumes, ()):
+            await hub.report("g1", "app/meter~quince", "app/probe@g1", volumes=stored)
+            await hub.wait(200)
+            active = [each.kind for each in hub.writer.site_alerts["quince"].alerts]
+            assert ("data-left-behind" in active) == bool(stored)

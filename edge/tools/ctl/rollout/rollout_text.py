@@ -426,7 +426,7 @@ def _describe_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:  # n
             now = f"; now at {at}" if unit.version not in {0, rollout.version} else ""
             return f"revision {rollout.version} failed{why}{now}"
         case "offline":
-            gets = f"; updates to revision {unit.wanted} on reconnecting"
+            gets = f"; updates to revision {unit.wanted} after reconnecting"
             is_behind = unit.wanted not in {0, unit.version}
             return f"offline at {at}{gets if is_behind else ''}"
         case "delayed":

@@ -163,7 +163,11 @@ def _check_health(
         )
         rows = loop.wait(failure, loop.periodic(fetch_services, can_retry=False))
     unchecked = {slot for slot, seconds in needed.items() if seconds > checked_for}
-    return rows, failed_update.describe_health(rows, earlier, unchecked)
+    health = failed_update.describe_health(rows, earlier, unchecked)
+    staying = {e.node for e in reached if e.job is None and e.wanted == deployment.version}
+    if rows and (names := join_truncated(sorted(staying - {""}))):
+        health += f"; revision {deployment.version} is not rolled back on {names}"
+    return rows, health
 
 
 def _describe_recovery(

@@ -103,7 +103,7 @@ class Update(RevisionStep, kw_only=True):
                 notices += outcome.ignored_rule_warnings(view)
                 notices += _fired_rule_warnings(self.deployment, rows.status)
                 if names := join_truncated(result.waiting):
-                    notices.append(f"  offline devices will update on reconnecting: {names}")
+                    notices.append(f"  offline devices will update after reconnecting: {names}")
                 notices += (f"  {line}" for line in rollout_text.format_delays(view))
                 notices += _held_site_notices(rows.status)
                 if isinstance(result, outcome.RolloutDone) and result.remark:

@@ -118,7 +118,7 @@ def test_lists_failures_first_and_omits_verified_and_waiting_replicas():
         "web.1 on n1: revision 2 failed (exit code 1); now at revision 1",
         "web.2 on n2: healthy, in bake time",
         "web.6 on n6: pending",
-        "web.4 on n4: offline at revision 1; updates to revision 2 on reconnecting",
+        "web.4 on n4: offline at revision 1; updates to revision 2 after reconnecting",
         "web.7 on n7: offline at revision 1",
     )
 
@@ -138,7 +138,7 @@ def test_log_has_no_countdown():
     )
     assert rollout_text.progress_log_lines(HALF)[-2:] == (
         "web.2 on n2: updating from revision 1 (12 MB)",
-        "web.3 on n3: offline at revision 1; updates to revision 2 on reconnecting",
+        "web.3 on n3: offline at revision 1; updates to revision 2 after reconnecting",
     )
 
 

@@ -90,7 +90,7 @@ def watch_error(*answers, **options):
 
 def test_returns_when_done_and_names_offline_devices(capsys):
     assert watched(ROLLING, None, DONE) == DONE
-    assert "  offline devices will update on reconnecting: n3\n" in capsys.readouterr().err
+    assert "  offline devices will update after reconnecting: n3\n" in capsys.readouterr().err
 
 
 def test_devices_get_time_to_reconnect_after_an_outage_of_the_hub():
@@ -243,7 +243,7 @@ def test_returns_when_blue_green_is_ready_to_promote(capsys):
     away = unit(3, online=False, wanted=2)
     ready = rollout_view(proved(1), proved(2), away, phase="promotable")
     assert watched(ROLLING, ready) == ready
-    assert "offline devices will update on reconnecting: n3" in capsys.readouterr().err
+    assert "offline devices will update after reconnecting: n3" in capsys.readouterr().err
 
 
 def test_staged_rollout_needs_a_rollback_target():
