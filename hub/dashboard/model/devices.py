@@ -5,12 +5,15 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.upgrades import UpgradeDeviceRow
 from edge.health import FleetRows
+from edge.health.recovery import failover_delay
 from edge.names import NodeName
 from edge.util.text_utils import join_truncated, pluralise
+from edge.util.units import format_duration
 from hub.dashboard.model.badges import DEVICE_BADGES, Badge
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.fleet.devices import DeviceStatus
@@ -45,6 +48,8 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
     """The replicas that are assigned to the device, or were assigned when it went down."""
     moved: tuple[ReplicaSummary, ...] = ()
     """The device's former replicas that now run on other devices."""
+    failover_delays: Mapping[str, float] = {}
+    """For a dead device: replica ID → the seconds from its loss to the takeover that is due."""
     version: str = ""
     upgrade: UpgradeDeviceRow | None = None
     """The device's progress with the newest upgrade."""
@@ -106,8 +111,9 @@ def summarise_devices(
         assigned.setdefault(replica.row.node, []).append(replica)
     upgrades = {each.name: each for each in rows.upgrade.devices}
     return {
-        row.name: _summarise(
-            view, row, assigned.get(row.name, ()), replicas, upgrades.get(row.name)
+        row.name: _with_failovers(
+            _summarise(view, row, assigned.get(row.name, ()), replicas, upgrades.get(row.name)),
+            rows,
         )
         for row in sorted(rows.nodes, key=lambda each: natural_sort_key(each.name))
     }
@@ -178,6 +184,13 @@ def _summarise(
     )
 
 
+def _with_failovers(device: DeviceSummary, rows: FleetRows) -> DeviceSummary:
+    if device.state != "dead":
+        return device
+    delays = {each.row.slot: failover_delay(rows, each.row) for each in device.down_replicas}
+    return replace(device, failover_delays={slot: e for slot, e in delays.items() if e})
+
+
 def _moved(device: DeviceStatus, by_id: Mapping[str, ReplicaSummary]) -> Iterator[ReplicaSummary]:
     for status in device.replicas:
         current = by_id.get(status.slot)
@@ -185,10 +198,23 @@ def _moved(device: DeviceStatus, by_id: Mapping[str, ReplicaSummary]) -> Iterato
             yield current
 
 
+def describe_outlook(dead: Sequence[DeviceSummary]) -> str:
+    """Return when the replicas that are down with these devices run again; "" if none is down."""
+    delays = {slot: delay for each in dead for slot, delay in each.failover_delays.items()}
+    down = [replica for each in dead for replica in each.down_replicas]
+    parts = []
+    if staying := dict.fromkeys(each.name for each in down if each.row.slot not in delays):
+        back = "it is back" if len(dead) == 1 else "they are back"
+        parts.append(f"{join_truncated(staying)} {is_or_are(len(staying))} down until {back}")
+    if due := join_truncated(each.name for each in down if each.row.slot in delays):
+        delay = format_duration(max(delays.values()))
+        parts.append(f"{due} should fail over within about {delay} of the loss")
+    return "; ".join(parts)
+
+
 def _failover_summary(device: DeviceSummary) -> str:
     """Describe what happened to the replicas of a dead device."""
-    down = join_truncated(each.name for each in device.down_replicas)
-    parts = [f"{down} {is_or_are(len(device.down_replicas))} down until it is back"] if down else []
+    parts = [describe_outlook([device])] if device.down_replicas else []
     if len(device.moved) == 1:
         (only,) = device.moved
         parts.append(f"{only.name} moved to {only.row.node}")

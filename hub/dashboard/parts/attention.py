@@ -24,6 +24,7 @@ from hub.dashboard.model.devices import (
     DeviceSummary,
     as_sentence,
     describe_exits,
+    describe_outlook,
     group_by_site,
     is_or_are,
 )
@@ -172,11 +173,10 @@ def _dead(dead: Iterable[DeviceSummary], problems: Iterable[Problem]) -> Iterato
         moved = sum(len(device.moved) for device in group)
         subject, href = _subject_and_link(site, group)
         if down:
-            back = "it is back" if len(group) == 1 else "they are back"
             outage = f"{join_truncated(dict.fromkeys(down))} {is_or_are(len(down))} down"
             also = f", {pluralise(moved, 'replica')} moved" if moved else ""
             where = " to neighbours" if moved else ""
-            text = f"{outage} until {back}{also}{where}. Check its power and network."
+            text = f"{describe_outlook(group)}{also}{where}. Check its power and network."
             brief = f"{outage}{also}."
         else:
             moves = (f"{e.name} moved to {e.row.node}" for device in group for e in device.moved)

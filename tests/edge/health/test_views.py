@@ -14,6 +14,7 @@ from edge.documents.upgrades import UpgradeStatus
 from edge.health import Kind
 from edge.model import MIB, DeviceProblem, Neighbour, Run, conditions
 from edge.model.jobs import JobStatus
+from edge.model.replication import Replicate
 from edge.model.sickness import Cause
 from edge.services.floating_address import AddressStatus, encode_status
 from edge.tools.ctl import diagnostics
@@ -380,6 +381,18 @@ def test_a_standby_that_waits_for_its_lease_does_not_hide_the_outage(has_alerts)
     taken = snapshot.take_snapshot(state, extras, NOW)
     assert headline.fleet_headline(taken).tab == "1 down"
     assert [e.badge for e in attention.list_items(taken) if "n1" in e.devices] == ["down"]
+
+
+@pytest.mark.parametrize("has_copy", [True, False])
+def test_the_dashboard_expects_the_failover_that_status_does(has_copy):
+    fleet = ReplicatingFleet(primary(), replicate=Replicate(failover_after=40))
+    n1, n2 = fleet.devices["n1"], fleet.devices["n2"]
+    copies = (primary(role="copy", copies=()),) if has_copy else ()
+    neighbours = (Neighbour(device=n1.id, name="n1", state="dead"),)
+    fleet.disconnect("n1")
+    fleet.state.reports[n2.id] = received_report(n2, neighbours=neighbours, data=copies)
+    (item,) = (each for each in dashboard(fleet.state) if "n1" in each.devices)
+    assert ("40 s" in item.text, "is back" in item.text) == (has_copy, not has_copy)
 
 
 def test_a_dead_device_is_not_called_harmless_until_its_replica_is_healthy():

@@ -52,6 +52,22 @@ def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
     return max(matches, key=lambda each: (each.healthy, each.state == "running"))
 
 
+def pick_upload_target(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
+    """Return the replica to write to. Raises if the name leaves open which site or device.
+
+    Otherwise a failure at one site would send a file to another.
+    """
+    rows = tuple(rows)
+    chosen = pick_replica(rows, text)
+    own = (each for each in rows if each.full_workload_name == chosen.full_workload_name)
+    matches = {e.slot for e in own if any(text in name_of(e) for name_of in REPLICA_NAME_FORMS)}
+    owners = {slot if "@" in slot else names.site_and_number(slot)[0] for slot in matches}
+    if len(owners) > 1:
+        problem = f"cannot choose a replica: {text!r} matches {join_truncated(sorted(matches))}"
+        raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
+    return chosen
+
+
 def site_choice_notices(rows: Iterable[ReplicaRow], text: str) -> Iterator[str]:
     """Name the chosen replica if others belong to other sites, and so have other data."""
     matches = matching_replicas(rows, text)

@@ -69,3 +69,18 @@ def test_the_choice_is_named_only_among_several_sites():
     assert not list(targets.site_choice_notices(rows, "shop/db~a"))
     assert not list(targets.site_choice_notices(rows[1:], "shop/db"))
     assert not list(targets.site_choice_notices(ROWS, "web"))
+
+
+@pytest.mark.parametrize("suffixes", [("~north", "~south"), ("@n1", "@n2")])
+@pytest.mark.parametrize("node", ["n1", ""], ids=["down", "unscheduled"])
+def test_an_upload_never_goes_to_another_site_or_device_after_a_failure(suffixes, node):
+    first, second = (f"shop/till{each}" for each in suffixes)
+    rows = (target_row(first, node, healthy=False), target_row(second, "n2"))
+    with pytest.raises(CommandExit) as refusal:
+        targets.pick_upload_target(rows, "shop")
+    assert refusal.value.code is ExitCode.USAGE
+    assert targets.pick_upload_target(rows, second).slot == second
+
+
+def test_an_upload_to_numbered_replicas_goes_to_a_healthy_one():
+    assert targets.pick_upload_target(ROWS, "web").slot == "web/web.2"
