@@ -13,7 +13,7 @@ from tests.sim.leader_site import NODES, LeaderSite, open_site
 from tests.sim.shapes.cell import CommandError
 from tests.sim.unattended.operator import JOIN_FILE, boot_blank_device
 
-each_size = pytest.mark.parametrize("copies", [3, 2])
+each_size = pytest.mark.parametrize("copies", [pytest.param(3, marks=pytest.mark.long), 2])
 MIGRATION = {"image": "registry.example/migrate:1", "every": "site", "run": {}}
 
 

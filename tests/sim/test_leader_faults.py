@@ -9,7 +9,7 @@ from edge.tools.sim import leader_program, network
 from tests.sim.leader_site import NODES, LeaderSite, open_site
 from tests.support import seeds
 
-each_size = pytest.mark.parametrize("copies", [3, 2])
+each_size = pytest.mark.parametrize("copies", [pytest.param(3, marks=pytest.mark.long), 2])
 FAILOVER_SECONDS = 10.0
 STANDBY_LOSS_SECONDS = 6.0
 
