@@ -47,6 +47,8 @@ ASSIGNMENT_TIMEOUT = 20.0
 """Seconds for which the target of a move waits for the hub, while the replicas run nowhere."""
 UNUSED_COPY_DELAY = 2.0
 """Seconds after a sync in which a copy is not deleted, because the sender's gossip may lag."""
+SWITCHED_COPY_DELAY = 10.0
+"""Seconds after a layout switch in which no copy is deleted, because the primary may just fail."""
 CLOCK_RECHECK_INTERVAL = 30.0
 
 
@@ -63,6 +65,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
     _is_rechecked: bool = False
     """Whether the copy has been inspected again since the original was lost."""
     _received_at: float = 0.0
+    _kept_until: float = 0.0
     _return_reason: str = ""
     _offered_at: float | None = None
 
@@ -86,6 +89,8 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
     ) -> RecordChange | UnitDecision:
         """Decide about a unit whose role is ``copy``."""
+        if inputs.is_switching:
+            self._kept_until = inputs.now + SWITCHED_COPY_DELAY
         if self._needs_inspection(inputs, original):
             order = InspectOrder(record.history.regrouping)
             return UnitDecision(order=order, wait="checking its copy")
@@ -234,7 +239,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
             return False
         if (
             record.has_moved
-            or inputs.is_switching  # the primary may fail before it has confirmed the switch
+            or inputs.now < self._kept_until
             or (self.copy and _may_be_assigned_late(inputs, self.copy, primary))
             or (inputs.local.is_assigned and not waiting.starts_empty(inputs))
             or inputs.now < self._received_at + UNUSED_COPY_DELAY
