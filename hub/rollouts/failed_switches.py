@@ -76,6 +76,19 @@ def mark_replicas(
     return replace(scope, units=tuple(units)), replace(memory, harmless=harmless)
 
 
+def mark_staying_replicas(scope: RolloutScope, memory: RolloutProgress) -> RolloutScope:
+    """Keep a rollback from waiting for its target at the sites where that target has failed."""
+    targets = returning_sites(memory, scope.fallback)
+
+    def mark(unit: RolloutReplica, target: int) -> RolloutReplica:
+        cause = f"revision {scope.fallback} has failed at site {unit.site} too"
+        reason = unit.reason if unit.bad else f"{cause}, so it runs revision {target}"
+        return replace(unit, stays_at=target, site_revision=target, bad=True, reason=reason)
+
+    units = (mark(e, targets[e.site]) if e.site in targets else e for e in scope.units)
+    return replace(scope, units=tuple(units))
+
+
 def _as_reverted(unit: RolloutReplica, fallback: int) -> RolloutReplica:
     reason = unit.reason if unit.bad else f"site {unit.site} switched back to revision {fallback}"
     return replace(unit, bad=True, proved=False, running=unit.running or fallback, reason=reason)

@@ -154,3 +154,25 @@ def test_deploy_fails_while_a_site_stays_down(world) -> None:
         assert deploy(world, workloads, rollout=QUICK, values=values) == ExitCode.ROLLOUT_FAILED
         world.run_for(60)
     assert (phase(world), builds(world)["a"]) == ("done", "2")
+
+
+@sites(a=2, b=2)
+def test_rollback_ends_although_a_site_stays_behind_its_target(world) -> None:
+    def deploy_beside_front(name: str, build: int, fault_at_b: str, rollout: dict) -> int:
+        values = {"fault": "", "site": {"b": {"fault": fault_at_b}}}
+        workloads = {name: app(build, "@{fault}") | STRICT, "front": app(0) | STRICT}
+        return deploy(world, workloads, rollout=rollout, values=values, together=True)
+
+    patient = QUICK | {"progress_deadline": "10m"}
+    assert deploy_beside_front("db", 1, "", patient) == ExitCode.OK
+    pausing = BY_SITE | PAUSE | {"waves": ["site=a", "100%"]}
+    assert deploy_beside_front("store", 2, "crash", pausing) != ExitCode.OK
+    assert run(world.run_for(30), "rollout resume shop") == ExitCode.OK
+    assert phase(world.run_for(30)) == "done"
+
+    assert deploy_beside_front("store", 3, "crash", patient) == ExitCode.ROLLOUT_FAILED
+    assert phase(world.run_for(30)) == "failed"
+    running = {each.slot for each in world.container_runs if each.is_running}
+    assert running == {"shop/store~a", "shop/front~a", "shop/db~b", "shop/front~b"}
+    assert run(world, "rollout hold shop --site b") == ExitCode.OK
+    assert run(world, "rollout hold shop --site b --off") == ExitCode.ROLLOUT_FAILED

@@ -312,18 +312,20 @@ def describe_health(
 def _describe_online_health(
     rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow], unchecked: Collection[str]
 ) -> str:
-    revision = max(min(row.wanted, row.revision or row.wanted) for row in rows)
+    revisions = {min(row.wanted, row.revision or row.wanted) for row in rows}
+    revision = max(revisions)
+    subject = f"revision {revision}" if len(revisions) == 1 else "each site's previous revision"
     steady = {(row.slot, row.node, row.since) for row in earlier if row.healthy}
     if down := [e for e in rows if not e.healthy or e.revision > revision or is_stopped(e)]:
         states = (
             f"{e.replica} on {e.node}: {e.reason or tables.format_replica_state(e)}" for e in down
         )
-        return f"revision {revision} is not healthy: {join_truncated(states, separator='; ')}"
+        return f"{subject} is not healthy: {join_truncated(states, separator='; ')}"
     if restarts := sum(row.restarts for row in rows):
-        return f"revision {revision} is up at the moment, after {pluralise(restarts, 'restart')}"
+        return f"{subject} is up at the moment, after {pluralise(restarts, 'restart')}"
     if any((row.slot, row.node, row.since) not in steady for row in rows):
-        return f"revision {revision} has only just started, and may still fail"
+        return f"{subject} has only just started, and may still fail"
     if names := join_truncated(sorted({e.workload for e in rows if e.slot in unchecked})):
         state = f"no health check has confirmed since the failure that {names} still works"
-        return f"revision {revision} is running, but {state}; test it yourself"
-    return f"revision {revision} is healthy"
+        return f"{subject} is running, but {state}; test it yourself"
+    return f"{subject} is healthy"

@@ -91,8 +91,8 @@ class HoldApplied(Operation[HoldRows], kw_only=True):
         failed = [
             f"{e.replica}: {e.reason or e.state}" for e in pending if _has_failed(e, revision)
         ]
-        if pending and rollout and rollout.phase == "done":  # the site may have switched back
-            failed = failed or [e.slot for e in rollout.units if e.bad and e.site == order.site]
+        if pending and rollout and (is_rolled_back or rollout.phase == "done"):
+            failed = failed or _switched_back(rollout, order.site, revision)
         if failed:
             advice = f"`edgectl rollout hold {order.name} --site {order.site} --to N` runs another"
             problem = f"revision {revision} failed at site {order.site}: {join_truncated(failed)}"
@@ -137,6 +137,12 @@ def is_changing(row: ReplicaRow) -> bool:
 def _is_being_replaced(row: ReplicaRow) -> bool:
     """Return whether a replica's old container still runs, whatever revision it reports."""
     return row.old_running or row.state == "stopping"
+
+
+def _switched_back(rollout: RolloutRow, site: str, revision: int) -> list[str]:
+    """Return the replicas of a site that stays behind a revision, because it has failed there."""
+    own = (each for each in rollout.units if each.bad and each.site == site)
+    return [each.slot for each in own if rollout.phase == "done" or 0 < each.wanted < revision]
 
 
 def _has_failed(row: ReplicaRow, revision: int) -> bool:
