@@ -157,7 +157,7 @@ def test_device_that_boots_with_a_full_disk_is_repaired_remotely(tmp_path: Path)
         power_cycle(lab)
         wait(lambda: lab.edgectl("exec", "web/web", "--", "ls", code=None).stdout, "exec")
         assert not lab.containers("n1", "rec")
-        wait(lambda: "rec/v@n1" in doctor(lab), "doctor still names the volume", every=2)
+        wait(lambda: "volume rec/v" in doctor(lab), "doctor still names the volume", every=2)
         assert (volume(lab, "rec_v") / "video").stat().st_size
         lab.edgectl("volumes", "remove", "rec/v@n1", "--yes")
         wait_for_recovery(lab)
