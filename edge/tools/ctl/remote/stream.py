@@ -71,6 +71,12 @@ class HubFrameTransport:
         self._after = inbound.last
         return tuple(map(frames.decode, inbound.frames))
 
+    def close_sender(self) -> None:
+        self._out.close()
+
+    def close_receiver(self) -> None:
+        self._back.close()
+
 
 class DeviceStream:
     """The two-way byte stream of a remote call (exec, logs…); usable as a context manager."""
@@ -92,8 +98,8 @@ class DeviceStream:
         )
         self._changed = threading.Condition()
         self._keepalive_at = time.monotonic() + FIRST_KEEPALIVE_DELAY
-        self._receiver = self._start_thread(self._receive)
-        self._start_thread(self._post_outbox)
+        self._receiver = self._start_thread(self._receive, transport.close_receiver)
+        self._start_thread(self._post_outbox, transport.close_sender)
 
     def __enter__(self) -> Self:
         """Return the stream for use in a ``with`` block."""
@@ -199,12 +205,14 @@ class DeviceStream:
                 problem += f"; {self.if_interrupted}"
             raise CommandExit(code, problem)
 
-    def _start_thread(self, step: Callable[[], None]) -> threading.Thread:
-        thread = threading.Thread(target=self._repeat, args=(step,), name="call", daemon=True)
+    def _start_thread(
+        self, step: Callable[[], None], close: Callable[[], None]
+    ) -> threading.Thread:
+        thread = threading.Thread(target=self._repeat, args=(step, close), name="call", daemon=True)
         thread.start()
         return thread
 
-    def _repeat(self, step: Callable[[], None]) -> None:
+    def _repeat(self, step: Callable[[], None], close: Callable[[], None]) -> None:
         """Run ``step`` in a loop until the call ends, and record any failure for the reader."""
         failure: EdgeError = WireError("the remote call failed because of a bug in edgectl")
         try:
@@ -217,6 +225,7 @@ class DeviceStream:
                 if not self.has_ended:
                     self._failure = failure
                 self._changed.notify_all()
+            close()
 
     def _post_outbox(self) -> None:
         with self._changed:
