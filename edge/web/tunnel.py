@@ -4,7 +4,7 @@ The proxy resolves the server's name, so the device needs no public DNS. The cal
 the tunnel. No error quotes the proxy's response, which may repeat the login.
 
 A company's directory may lock an account after a few failed logins. So once the proxy has rejected
-a login, this process does not send it again for a while, whoever asks for a tunnel.
+a login, this process does not send it again for a while, for any caller.
 """
 
 import asyncio

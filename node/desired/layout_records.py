@@ -37,7 +37,7 @@ class SiteLayout(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The workloads that the switch stopped or started."""
     barrier: Barrier | None = None
     went_back: tuple[int, int] = (0, 0)
-    """From which revision, and to which, the site last switched to an older one."""
+    """The last switch to an older revision, as (the revision left, the revision restored)."""
 
     def at_layout(self, version: int) -> int:
         """Return ``version``, or `first` if that revision is from before the last switch."""

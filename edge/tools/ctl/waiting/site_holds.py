@@ -140,7 +140,7 @@ def _is_being_replaced(row: ReplicaRow) -> bool:
 
 
 def _switched_back(rollout: RolloutRow, site: str, revision: int) -> list[str]:
-    """Return the replicas of a site that stays behind a revision, because it has failed there."""
+    """Return the IDs of a site's replicas, if ``revision`` failed there and was rolled back."""
     own = (each for each in rollout.units if each.bad and each.site == site)
     return [each.slot for each in own if rollout.phase == "done" or 0 < each.wanted < revision]
 
