@@ -1,9 +1,5 @@
-"""The exported form of application metrics: one record for each point or total, and CSV."""
+"""The exported form of application metrics: one record for each point or total."""
 
-import csv
-import io
-import re
-from collections.abc import Iterable
 from datetime import UTC, datetime, tzinfo
 
 from edge.api.series import PointRow, SeriesRow, TotalRow
@@ -11,16 +7,12 @@ from edge.errors import ConfigError
 from edge.rollout.windows import load_zone
 from edge.telemetry.metric_units import unit_of
 from edge.telemetry.series import SeriesPoint
-from edge.util.text_utils import replace_unprintable
-from edge.util.units import format_number
 
 CSV_COLUMNS = ("time", "source", "sensor", "metric", "min", "last", "max", "approximate", "seconds")
 TOTAL_COLUMNS = (
     *("date", "site", "source", "sensor", "metric", "total", "unit", "estimated"),
     *("start", "end", "zone"),
 )
-_FORMULA_START = re.compile(r'(^|;)(?=[\s"]*[-+=@])')
-"""Where a spreadsheet would begin a formula. In many locales, a semicolon starts a new cell."""
 
 
 def point_record(row: SeriesRow, point: PointRow | SeriesPoint) -> dict[str, str | float]:
@@ -38,13 +30,6 @@ def total_record(row: SeriesRow, total: TotalRow) -> dict[str, str | float | Non
     amount = (total.value, unit_of(row.metric), total.is_estimated)
     values = (start.partition("T")[0], *series, *amount, start, end, total.zone)
     return dict(zip(TOTAL_COLUMNS, values, strict=True))
-
-
-def format_csv(lines: Iterable[Iterable[str | float | None]]) -> str:
-    """Format CSV lines, in which no text can become a spreadsheet formula."""
-    output = io.StringIO()
-    csv.writer(output, lineterminator="\n").writerows(map(_format_cell, each) for each in lines)
-    return output.getvalue()
 
 
 def require_zone(name: str) -> tzinfo:
@@ -69,11 +54,3 @@ def _format_local_time(at: float, zone_name: str) -> str:
         return datetime.fromtimestamp(at, zone).isoformat()
     except OverflowError, ValueError, OSError:
         return "?"
-
-
-def _format_cell(value: str | float | None) -> str:
-    if value is None:
-        return ""
-    if isinstance(value, str):
-        return _FORMULA_START.sub(r"\1'", replace_unprintable(value))
-    return str(value).lower() if isinstance(value, bool) else format_number(value)

@@ -19,6 +19,7 @@ from edge.status.running_revisions import find_note
 from edge.telemetry import export
 from edge.telemetry.metric_units import is_counter
 from edge.telemetry.series import SeriesKey, SeriesPoint
+from edge.util.csv_text import format_csv
 from edge.util.units import MINUTE
 from hub.api.permissions import may_read_series
 from hub.dashboard.model.snapshot import DashboardSnapshot
@@ -122,7 +123,7 @@ class ChartLoader:
         """Yield the series' points as CSV. A database error aborts the download visibly."""
         until = selection.times.until
         limit = CSV_POINTS_PER_QUERY
-        yield export.format_csv([export.CSV_COLUMNS])
+        yield format_csv([export.CSV_COLUMNS])
         for row in rows:
             read = partial(self._writer.series.points, row.id, until=until, limit=limit)
             since = selection.times.since
@@ -131,7 +132,7 @@ class ChartLoader:
                     points = await (
                         self._read_own(row, since, read) if selection.site else read(since)
                     )
-                yield export.format_csv(export.point_record(row, e).values() for e in points)
+                yield format_csv(export.point_record(row, e).values() for e in points)
                 since = until if len(points) < limit else points[-1].at + 1
 
     def export_totals(self, path: str, query: str, rows: Sequence[SeriesRow]) -> AsyncIterator[str]:
@@ -150,11 +151,11 @@ class ChartLoader:
         self, rows: Sequence[SeriesRow], selection: MetricsSelection
     ) -> AsyncIterator[str]:
         """Yield counters' totals as CSV. A database error aborts the download visibly."""
-        yield export.format_csv([export.TOTAL_COLUMNS])
+        yield format_csv([export.TOTAL_COLUMNS])
         for row in rows:
             async with self._lock:
                 totals = await self._read_totals(row, selection)
-            yield export.format_csv(export.total_record(row, each).values() for each in totals)
+            yield format_csv(export.total_record(row, each).values() for each in totals)
 
     async def _read_totals(self, row: SeriesRow, selection: MetricsSelection) -> list[TotalRow]:
         times = selection.bar_times

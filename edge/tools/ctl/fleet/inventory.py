@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from edge.api.inventory import InventoryImage, InventoryRow
 from edge.telemetry import export
 from edge.tools.ctl.output import tables
+from edge.util import csv_text
 from edge.util.text_utils import join_truncated
 
 TABLE_TITLES = (
@@ -62,7 +63,7 @@ def format_csv(rows: Iterable[InventoryRow]) -> str:
         images = [tables.pick_fields(each, IMAGE_COLUMNS) for each in row.images]
         images = images or [dict.fromkeys(IMAGE_COLUMNS)]
         lines += ((*device.values(), *image.values()) for image in images)
-    return export.format_csv(lines)
+    return csv_text.format_csv(lines)
 
 
 def _full_name(image: InventoryImage, digest_length: int | None = None) -> str:

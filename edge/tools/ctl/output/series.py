@@ -3,9 +3,10 @@
 from collections.abc import Iterable
 
 from edge.api.series import SeriesRow
-from edge.telemetry.export import CSV_COLUMNS, format_csv, point_record
+from edge.telemetry.export import CSV_COLUMNS, point_record
 from edge.telemetry.metric_units import with_unit
 from edge.tools.ctl.output import tables
+from edge.util.csv_text import format_csv
 
 __all__ = ["CSV_COLUMNS", "format_csv", "format_series", "point_record"]
 
