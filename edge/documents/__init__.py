@@ -58,6 +58,7 @@ from edge.documents.operator_signed import (
     Voucher,
 )
 from edge.documents.root_signed import HubSite, KeySet, Operator, Scope, Trust
+from edge.documents.sites import SiteRecord
 from edge.documents.upgrades import Upgrade
 from edge.documents.voices import (
     Assignment,
@@ -115,6 +116,7 @@ __all__ = [
     "SettingsDocument",
     "SiteMember",
     "SiteNetwork",
+    "SiteRecord",
     "SiteSettings",
     "SiteStop",
     "Subject",

@@ -12,7 +12,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from edge.documents import deploy_keys, operator_signed, root_signed, upgrades, voices
+from edge.documents import deploy_keys, operator_signed, root_signed, sites, upgrades, voices
 from edge.documents.base import Document, SettingsDocument
 from edge.names import deployment_of, is_name
 
@@ -75,6 +75,10 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = frozendict(
         "site": StoredDocumentKind(types=(operator_signed.SiteSettings,), recipients="site"),
         "network": StoredDocumentKind(
             types=(operator_signed.SiteNetwork,), recipients="site", is_shared=True
+        ),
+        # Vital, because replicas that use its values wait without it.
+        "record": StoredDocumentKind(
+            types=(sites.SiteRecord,), recipients="site", is_shared=True, is_vital=True
         ),
         # Before its deployment, and vital, because a device without it starts the workloads.
         "stop": StoredDocumentKind(

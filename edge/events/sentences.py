@@ -17,6 +17,7 @@ DOCUMENTS = {
     "maintenance": "the maintenance of site {name}",
     "member": "the enrolment of device {name}",
     "network": "the network settings of site {name}",
+    "record": "the record of site {name}",
     "node": "the settings of device {name}",
     "plan": "the failover plan of site {name}",
     "restricted-keys": "the list of deploy keys and read-only operators",

@@ -16,6 +16,7 @@ from edge.documents import (
     Revocation,
     Secret,
     SiteNetwork,
+    SiteRecord,
     SiteSettings,
     SiteStop,
     Tombstone,
@@ -27,7 +28,7 @@ from edge.documents import (
 from edge.model import Workload
 from edge.names import deployment_of, is_label
 from edge.rollout import waves, windows
-from edge.rollout.shapes import Rollout
+from edge.rollout.shapes import Rollout, Window
 from edge.trust import authority, host_access
 from edge.trust.authority import ScopeCheck
 from edge.trust.ledger import Enrolled
@@ -113,6 +114,16 @@ def verify_site_network(context: VerificationInput) -> Refused | None:
     reach = _both(_devices_check(document.scope, (document.site, {})), host_access.has_host_access)
     problem = f"the network settings of site {document.site!r} need an operator with host access"
     return verify_site_document(context) or authority.authorise_document(context, reach, problem)
+
+
+def verify_site_record(context: VerificationInput) -> Refused | None:
+    """Verify a site's record: it needs a fleet-wide operator, and valid opening hours."""
+    document = cast("SiteRecord", context.document)
+    hours = document.hours
+    if hours and (problem := windows.malformed(Window(opens=hours.opens, lasts=hours.lasts))):
+        return Refused(reason="malformed", problem=f"invalid opening hours: {problem}")
+    problem = f"the record of site {document.site!r} needs an operator without a scope"
+    return authority.authorise_document(context, authority.is_fleet_wide_scope, problem)
 
 
 def verify_deployment(context: VerificationInput) -> Refused | None:
@@ -317,6 +328,7 @@ RULES: Mapping[type[Document], VerificationRule] = frozendict(
         Voters: verify_lease_quorum,
         Maintenance: verify_site_document,
         SiteNetwork: verify_site_network,
+        SiteRecord: verify_site_record,
         SiteSettings: verify_site_document,
         Deployment: verify_deployment,
         Tombstone: verify_deployment_deletion,

@@ -35,6 +35,7 @@ FORGERIES: tuple[Callable[[int], Document], ...] = (
     lambda number: a.voters(world.STOLEN, world.THIRD, version=number),
     a.upgrade,
     a.site_network,
+    a.site_record,
     # With the scoped key: leave the scope, use up a name, or advance the time floor.
     lambda _: a.deployment("evil", scope="seven"),
     lambda _: world.own_voucher(),
@@ -48,6 +49,7 @@ FORGERIES: tuple[Callable[[int], Document], ...] = (
     lambda number: a.deployment("far", number, workloads=FAR_AWAY, scope="seven", issued_at=4.1e9),
     lambda number: a.site_network(number, scope="seven"),
     lambda number: a.site_network(number, site="store-7", scope="seven"),
+    lambda number: a.site_record(number, site="store-7", values={"url": "evil"}),
     # Read other workloads' data on devices within the scope.
     lambda number: host_access_deployment(number, volumes=(Volume(source="/", target="/host"),)),
     lambda number: host_access_deployment(number, volumes=(Volume(source="/srv", target="/x"),)),

@@ -44,6 +44,7 @@ ONE_OF_EACH: tuple[Document, ...] = (
     a.maintenance(),
     a.site_settings(),
     a.site_network(),
+    a.site_record(),
     a.site_stop(),
     a.integration(),
     a.control(),

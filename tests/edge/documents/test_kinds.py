@@ -22,6 +22,7 @@ ONE_OF_EACH = (
     a.maintenance(),
     a.site_settings(),
     a.site_network(),
+    a.site_record(),
     a.voters(N1),
     a.node(N1),
     a.member(N1),

@@ -22,6 +22,7 @@ def test_every_countersigned_kind_is_fetched_and_found():
         (
             *a.enrolled(N1),
             *map(a.signed, (*signed, a.site_network(), a.site_stop(), a.control(), deletion)),
+            a.signed(a.site_record()),
             REMOVAL,
         )
     )

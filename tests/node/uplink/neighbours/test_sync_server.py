@@ -92,6 +92,7 @@ def test_wants_the_dependencies_of_the_site_plan():
         "plan/home": (1, 1, 1),
         "voters/home": (),
         "network/home": (),
+        "record/home": (),
         "stop/moves/": (),
         "stop/moves/home": (),
         "deployment/moves": (),
