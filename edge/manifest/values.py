@@ -111,12 +111,26 @@ def _read_overrides(table: TomlTable, kind: str) -> Overrides:
 def _read_texts(texts: Mapping[str, object], place: Place) -> Iterator[tuple[str, str]]:
     for key, value in texts.items():
         at = place.at(key)
-        if key in {SITE_LABEL, NODE_LABEL} or key.startswith(names.FACT_PREFIX):
-            raise at.error(f"cannot use the reserved key {key}: rename it")
-        if not names.LABEL_KEY.fullmatch(key):
-            rule = "write at most 63 lower-case letters and digits, with . _ / or - between them"
-            raise at.error(f"cannot use the key {scalars.quote_value(key)}: {rule}")
+        if problem := key_problem(key):
+            raise at.error(problem)
         yield key, convert_or_raise_at(as_written(value, at), _parse_value, at)
+
+
+def key_problem(key: str) -> str:
+    """Return why a value cannot have this key, or ""."""
+    if key in {SITE_LABEL, NODE_LABEL} or key.startswith(names.FACT_PREFIX):
+        return f"cannot use the reserved key {key}: rename it"
+    if not names.LABEL_KEY.fullmatch(key):
+        rule = "write at most 63 lower-case letters and digits, with . _ / or - between them"
+        return f"cannot use the key {scalars.quote_value(key)}: {rule}"
+    return ""
+
+
+def check_site_value(key: str, text: str) -> None:
+    """Raise `ValueError` with the remedy if a site's record cannot have this value."""
+    if problem := key_problem(key):
+        raise ValueError(problem)
+    scalars.parse_text(text)
 
 
 def _parse_value(value: object) -> str:
