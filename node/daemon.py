@@ -100,6 +100,7 @@ class _Daemon:
         self.host = self._build_host_config()
         self.custom_metrics = CustomMetricsServer(settings.state / endpoint.SOCKETS_FOLDER)
         private = private_folders.private_folders_from_settings(settings)
+        self.private_folders = private
         self.agent.intake.local_check = private.check_deployment_mounts
         self.runtime = PodmanRuntime(settings.podman, self.host, private, device.decrypt_secrets)
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)

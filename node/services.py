@@ -17,6 +17,7 @@ from node.bundles import context as bundle_context
 from node.containers.container_spec import HostSettings
 from node.containers.podman_api import PodmanApi
 from node.containers.podman_runtime import PodmanRuntime
+from node.containers.private_folders import PrivateFolders
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
 from node.device import systemd
@@ -88,6 +89,7 @@ class DaemonParts(Protocol):
     host: HostSettings
     host_checks: HostChecks
     runtime: PodmanRuntime
+    private_folders: PrivateFolders
     network: NetworkManager
     failover: FailoverService
     hub: HubConnection
@@ -485,6 +487,7 @@ class ServiceRegistry:
             failure_log=self._exchange.failure_log,
             journal=daemon.system_journal,
             pause_folder=daemon.settings.pause_folder,
+            private_folders=daemon.private_folders,
             podman_store=lambda: daemon.host_checks.disks.store,
         )
         return CallDispatcher(

@@ -148,6 +148,12 @@ class RestoreVolumeRequest(VolumeRequest, frozen=True):
     """Whether to fill a new diverged volume instead; the response is then its name."""
 
 
+class ImportFolderRequest(RestoreVolumeRequest, frozen=True, kw_only=True):
+    """Fill a volume from a folder of the device, instead of from an archive."""
+
+    folder: FilePath
+
+
 class VolumeVersion(Value, frozen=True):
     """One version of a unit's volumes on a device."""
 

@@ -49,6 +49,10 @@ def paths_to_same_folder(mountinfo: str, path: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys((path, *others)))
 
 
+def mount_points_within(mountinfo: str, folder: str) -> tuple[str, ...]:
+    return tuple(e.point for e in _parse(mountinfo) if is_path_within_folder(e.point, folder))
+
+
 def is_source_deleted(mountinfo: str, source: str, target: str) -> bool:
     """Return whether the bind mount of ``source`` at ``target`` holds a deleted file or folder.
 

@@ -47,6 +47,20 @@ class PrivateFolders:
         """Return the private folder that a path leads into, directly or through symlinks."""
         return _folder_of(path, self._all_paths())
 
+    def overlapping_folder(self, folder: str) -> str:
+        """Return a private folder that a copy of ``folder`` would read from, or "".
+
+        ``folder`` has no symlinks. It may contain a private folder, or a mount of a part of one.
+        """
+        table = _mountinfo()
+        tops = (folder, *mountinfo.mount_points_within(table, folder))
+        paths = {path for top in tops for path in mountinfo.paths_to_same_folder(table, top)}
+        is_within = host_access.is_path_within_folder
+        for private in self._all_paths():
+            if any(is_within(path, private) or is_within(private, path) for path in paths):
+                return private
+        return ""
+
     def masked_paths_for_workload(self, workload: Workload) -> tuple[str, ...]:
         """Return the paths to mask in a workload's container."""
         if not _has_paths([workload]):

@@ -22,6 +22,7 @@ from edge.remote.bodies import (
 from edge.remote.permission import RemoteCallTarget
 from node.containers import container_spec, stored_volumes
 from node.containers.container_spec import HostSettings
+from node.containers.private_folders import PrivateFolders
 from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
@@ -108,6 +109,7 @@ class HandlerContext:
     podman_store: Callable[[], str] = str
     """Returns Podman's storage folder as last known, or ""."""
     journal: JournalMapping | None = None
+    private_folders: PrivateFolders = field(default_factory=PrivateFolders)
     helper_containers: set[str] = field(default_factory=set)
     """Names of the helper containers that are copying volumes now."""
 

@@ -272,6 +272,8 @@ class CallDispatcher(OptionalService):
         try:
             if allowed.is_support or not handler.filters_by_scope:
                 permission.require_authorised(current, target)
+            if handler.targets_host and handler.volume:
+                permission.require_authorised(current, permission.HOST)
         except TrustError as error:
             return error
         return None

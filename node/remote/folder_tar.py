@@ -5,6 +5,7 @@ A container may change the folder meanwhile, so each file is opened relative to 
 symlinks are never followed.
 """
 
+import hashlib
 import os
 import stat
 import tarfile
@@ -13,6 +14,7 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from itertools import islice
 from pathlib import Path
+from typing import NamedTuple
 
 from edge.errors import RuntimeFailure
 from edge.util import xattrs
@@ -35,6 +37,13 @@ Entry = tuple[int | None, str, tarfile.TarInfo, os.stat_result]
 """A file's parent descriptor, name, tar header and status."""
 
 
+class FolderScan(NamedTuple):
+    """A folder's size in bytes, and a digest that differs after any change in it."""
+
+    size: int
+    digest: bytes
+
+
 def is_cut_by_podman(folder: Path, steps: Sequence[str] = ()) -> bool:
     """Return whether Podman would omit files from its archive of this path in a volume."""
     if steps:
@@ -43,13 +52,15 @@ def is_cut_by_podman(folder: Path, steps: Sequence[str] = ()) -> bool:
 
 
 async def stream_folder(
-    folder: Path, steps: Sequence[str] = (), *, with_top: bool = True
+    folder: Path, steps: Sequence[str] = (), *, with_top: bool = True, is_for_podman: bool = False
 ) -> AsyncGenerator[bytes]:
     """Yield the archive of a folder; raise `RuntimeFailure` or `OSError` if it is incomplete.
 
     ``steps`` are the names that lead to a file or folder inside, to archive only that.
+    With ``is_for_podman``, extended attributes are wrapped as for a restore.
     """
-    pieces = _archive(islice(_walk_from(folder, steps), 0 if with_top else 1, None))
+    entries = islice(_walk_from(folder, steps), 0 if with_top else 1, None)
+    pieces = _archive(entries, is_for_podman=is_for_podman)
     while chunk := await podman_api.run_in_thread(_next_chunk, pieces):
         yield chunk
 
@@ -90,6 +101,16 @@ def measure_folder(folder: Path, deadline: float) -> tuple[int, float]:
     return size, modified_at
 
 
+def scan_folder(folder: Path, steps: Sequence[str]) -> FolderScan:
+    """Scan the files that `stream_folder` would read, without opening them."""
+    size = 0
+    digest = hashlib.sha256()
+    for _, _, member, status in _walk_from(folder, steps):
+        size += status.st_size // max(status.st_nlink, 1)
+        digest.update(repr((member.name, status.st_size, status.st_ctime_ns)).encode())
+    return FolderScan(size, digest.digest())
+
+
 def _next_chunk(pieces: Iterator[bytes]) -> bytes:
     chunk = bytearray()
     while len(chunk) < CHUNK_BYTES and (piece := next(pieces, None)) is not None:
@@ -97,23 +118,26 @@ def _next_chunk(pieces: Iterator[bytes]) -> bytes:
     return bytes(chunk)
 
 
-def _archive(entries: Iterator[Entry]) -> Iterator[bytes]:
-    first_names: dict[int, str] = {}  # by inode, for files with several hard links
+def _archive(entries: Iterator[Entry], *, is_for_podman: bool) -> Iterator[bytes]:
+    first_names: dict[tuple[int, int], str] = {}  # for files with several hard links
     for parent, name, member, status in entries:
+        inode = (status.st_dev, status.st_ino)
         with suppress(FileNotFoundError):  # it was deleted meanwhile
-            if member.isreg() and status.st_ino in first_names:
+            if member.isreg() and inode in first_names:
                 member.type = tarfile.LNKTYPE
-                member.linkname = first_names[status.st_ino]
+                member.linkname = first_names[inode]
             elif member.issym():
                 member.linkname = os.readlink(name, dir_fd=parent)
             if not member.islnk():
                 member.pax_headers = xattrs.to_pax_headers(_read_xattrs(parent, name))
+            if is_for_podman:
+                member.pax_headers = xattrs.wrap_pax_headers(member.pax_headers.items())
             if not member.isreg():
                 yield member.tobuf(tarfile.PAX_FORMAT)
                 continue
             yield from _regular_file(os.open(name, OPEN_FLAGS, dir_fd=parent), member)
             if status.st_nlink > 1:
-                first_names[status.st_ino] = member.name
+                first_names[inode] = member.name
     yield bytes(2 * tarfile.BLOCKSIZE)
 
 

@@ -11,6 +11,7 @@ from edge.remote.bodies import (
     BackUpVolumeRequest,
     CheckRepositoryRequest,
     CopyVolumeRequest,
+    ImportFolderRequest,
     PromoteVolumeRequest,
     RemoveFilesRequest,
     RestoreVolumeRequest,
@@ -31,7 +32,7 @@ from node.remote import (
 )
 from node.remote.call import HandlerSpec, RemoteCall
 from node.remote.stream import CallStream
-from node.remote.volumes import full_disk, volume_admin, volume_copy, volume_listing
+from node.remote.volumes import folder_import, full_disk, volume_admin, volume_copy, volume_listing
 
 type Handler = Callable[[RemoteCall, CallStream], Awaitable[None]]
 
@@ -90,6 +91,12 @@ HANDLERS: Mapping[str, HandlerSpec] = frozendict(
         ),
         "volume-backup": HandlerSpec(
             serve=volume_copy.back_up_volume, targets_container=False, volume=BackUpVolumeRequest
+        ),
+        "volume-import": HandlerSpec(
+            serve=_changing_volumes(folder_import.import_folder),
+            targets_container=False,
+            targets_host=True,
+            volume=ImportFolderRequest,
         ),
         "volume-in": HandlerSpec(
             serve=_changing_volumes(volume_copy.copy_into_volume),

@@ -371,7 +371,7 @@ STORAGE_PARTS = {
     "volume-versions": Part(
         20,
         "restore points, promotions and restores",
-        integration("volume_versions volume_metadata"),
+        integration("volume_versions volume_metadata from_docker"),
         (*REPLICATION, "edge/tools/ctl/volumes"),
     ),
     "replication": Part(

@@ -8,6 +8,7 @@ the files a second time.
 import os
 import posixpath
 import shutil
+from collections.abc import AsyncIterator
 from contextlib import aclosing, suppress
 from itertools import count
 from pathlib import Path, PurePosixPath
@@ -62,7 +63,7 @@ async def copy_into_volume(call: RemoteCall, stream: CallStream) -> None:
         files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
         target, folder = await files.resolve_copy_destination(request.path)
         await stream.send(msgspec.json.encode(target))
-        staged = await _stage_upload(files, stream)
+        staged = await _stage_upload(files, copy_handler.receive_archive(stream))
         async with aclosing(folder_tar.stream_folder(staged, with_top=False)) as archive:
             await files.write(folder, archive)
     await podman_api.run_in_thread(os.sync)
@@ -110,20 +111,29 @@ async def back_up_volume(call: RemoteCall, stream: CallStream) -> None:
 
 
 async def restore_volume(call: RemoteCall, stream: CallStream) -> None:
+    """Fill a volume from the archive that the operator sends."""
+    request = call.decode_body(RestoreVolumeRequest)
+    await fill_volume(call.context, request, copy_handler.receive_archive(stream), stream)
+
+
+async def fill_volume(
+    context: HandlerContext,
+    request: RestoreVolumeRequest,
+    upload: AsyncIterator[bytes],
+    stream: CallStream,
+) -> None:
     """Extract an archive with its owners into a volume, which is created if it is missing.
 
     The top folder of a volume that already has files keeps its owner and mode.
     """
-    request = call.decode_body(RestoreVolumeRequest)
-    context = call.context
     if not request.as_new_version:
-        await _extract(context, request, stream)
+        await _extract(context, request, upload)
         return
     present = await helper_containers.volume_path(context, request)
     top = present.stat() if present and present.exists() else None
     name = await _create_upload_volume(context, request)
     try:
-        await _extract(context, msgspec.structs.replace(request, volume=name), stream, top)
+        await _extract(context, msgspec.structs.replace(request, volume=name), upload, top)
     except BaseException:  # a broken connection cancels the call
         with suppress(EdgeError):
             store = helper_containers.volume_store(context)
@@ -156,14 +166,14 @@ async def _create_upload_volume(context: HandlerContext, volume: VolumeRequest) 
 async def _extract(
     context: HandlerContext,
     request: RestoreVolumeRequest,
-    stream: CallStream,
+    upload: AsyncIterator[bytes],
     top: os.stat_result | None = None,
 ) -> None:
     """Extract the upload; ``top`` has the top folder's owner and mode if the archive lacks them."""
     await _require_restorable(context, request)
     async with helper_containers.mount_volume(context, request, is_restore=True) as helper:
         files = ContainerFiles(context.podman, helper.name, request.title, keeps_owners=True)
-        staged = await _stage_upload(files, stream)
+        staged = await _stage_upload(files, upload)
         await _require_restorable(context, request)  # a replica may have started meanwhile
         has_top_folder = request.has_top_folder and not await _has_files(context, request)
         if has_top_folder:
@@ -180,10 +190,10 @@ async def _extract(
     await podman_api.run_in_thread(os.sync)
 
 
-async def _stage_upload(files: ContainerFiles, stream: CallStream) -> Path:
+async def _stage_upload(files: ContainerFiles, upload: AsyncIterator[bytes]) -> Path:
     """Extract the upload into the helper's staging volume; return that folder on the device."""
     staging = msgspec.structs.replace(files, root="")
-    size = await staging.write(STAGING_FOLDER, copy_handler.receive_archive(stream))
+    size = await staging.write(STAGING_FOLDER, upload)
     mount = await staging.mount_of(STAGING_FOLDER)
     assert mount is not None  # noqa: S101 - every helper container has it
     staged = mount.source

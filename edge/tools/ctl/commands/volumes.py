@@ -190,15 +190,28 @@ def _back_up_to_repository(opts: GlobalOptions, selector: str) -> None:
 @click.argument("file")
 @click.argument("name", metavar="DEPLOYMENT/VOLUME[@NODE]")
 @click.option(
+    "--from-device",
+    "is_on_device",
+    is_flag=True,
+    help="FILE is a folder on the volume's device, and is copied there. Needs host access.",
+)
+@click.option(
     "--merge", is_flag=True, help="Restore into a volume that has files and is not in use."
 )
 @click.option("--replace", is_flag=True, help="Set the volume's data aside, even if it is in use.")
 @click.option("--yes", is_flag=True, help="Skip the confirmation of --replace.")
 @global_options
 def restore(  # noqa: PLR0913 - one for each option
-    opts: GlobalOptions, file: str, name: str, *, merge: bool, replace: bool, yes: bool
+    opts: GlobalOptions,
+    file: str,
+    name: str,
+    *,
+    is_on_device: bool,
+    merge: bool,
+    replace: bool,
+    yes: bool,
 ) -> None:
-    """Restore a volume from a backup, with owners, modes and links.
+    """Restore a volume from a tar file or a folder, with owners, modes and links.
 
     The volume must be empty, unless you pass --replace or --merge. With @NODE, a missing volume is
     created.
@@ -209,11 +222,15 @@ def restore(  # noqa: PLR0913 - one for each option
     """
     if merge and replace:
         raise click.UsageError("use either --merge or --replace")
+    if is_on_device and not (file.startswith("/") and "@" in name):
+        example = "/srv/data shop/data@n1"
+        raise click.UsageError(f"--from-device needs an absolute path and a device: {example}")
+    source = backups.DeviceFolder(file) if is_on_device else Path(file)
     with open_fleet(opts.context) as fleet:
         if not replace:
-            backups.restore_volume(fleet, Path(file), name, merge=merge)
+            backups.restore_volume(fleet, source, name, merge=merge)
             return
-        volumes_replace.replace_volume(fleet, Path(file), name, is_yes=yes)
+        volumes_replace.replace_volume(fleet, source, name, is_yes=yes)
 
 
 @manage_volumes.command()

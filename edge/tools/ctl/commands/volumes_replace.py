@@ -1,7 +1,6 @@
 """`volumes promote --from` and `volumes restore --replace`: replace a workload's current data."""
 
 from collections.abc import Collection, Iterator
-from pathlib import Path
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -93,7 +92,9 @@ def prepare_version(
     )
 
 
-def replace_volume(fleet: Fleet, archive: Path, name: str, *, is_yes: bool) -> None:
+def replace_volume(
+    fleet: Fleet, archive: backups.RestoreSource, name: str, *, is_yes: bool
+) -> None:
     """Extract an archive into a new version of a volume, and then promote that version."""
     entries = backups.check_archive(archive)
     if not entries:  # any file that begins with zeros is an empty archive

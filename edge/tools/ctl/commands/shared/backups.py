@@ -4,10 +4,17 @@ import posixpath
 import threading
 from pathlib import Path
 
+from msgspec import Struct, structs
+
 from edge.model import conditions
 from edge.model.replication import XATTRS_FEATURE
 from edge.placement.volumes import workloads_owning_volume
-from edge.remote.bodies import BackUpVolumeRequest, RestoreVolumeRequest, VolumeRequest
+from edge.remote.bodies import (
+    BackUpVolumeRequest,
+    ImportFolderRequest,
+    RestoreVolumeRequest,
+    VolumeRequest,
+)
 from edge.status import report_texts
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output import terminal
@@ -20,6 +27,19 @@ from edge.util.units import KIB
 
 NOTICE_DELAY = 5.0  # seconds
 SLOW = "this takes a while if the volume is large, or the device's disk is full"
+
+
+class DeviceFolder(Struct, frozen=True):
+    """A folder on the device whose volume it fills."""
+
+    path: str
+
+    def __str__(self) -> str:
+        return f"the device's folder {self.path}"
+
+
+type RestoreSource = Path | DeviceFolder
+"""A `Path` is a tar file or a folder on this machine."""
 
 
 def back_up_volume(fleet: Fleet, name: str, target: Path | None, version: str | None) -> None:
@@ -99,9 +119,9 @@ def save_volume(fleet: Fleet, name: str, target: Path) -> None:
 
 
 def restore_volume(
-    fleet: Fleet, source: Path, name: str, exclude: tuple[str, ...] = (), *, merge: bool
+    fleet: Fleet, source: RestoreSource, name: str, exclude: tuple[str, ...] = (), *, merge: bool
 ) -> None:
-    """Fill a volume from an archive or a local folder."""
+    """Fill a volume from an archive or a folder."""
     names = check_archive(source)
     volume, node = volumes.locate_volume(fleet, name)
     needs_promotion = _check_restore_target(fleet, volume, node)
@@ -133,20 +153,23 @@ def end_loss_alert(fleet: Fleet, volume: VolumeRequest, node: str) -> None:
         fleet.hub.forget_lost_volume(node, volume.deployment, volume.volume)
 
 
-def check_archive(source: Path) -> set[str]:
+def check_archive(source: RestoreSource) -> set[str]:
     """Return the normalised names in an archive, or "." for a folder; raise if it is incomplete."""
-    names = ["."] if source.is_dir() else archive.require_complete_tar(source)
-    return set(map(posixpath.normpath, names))
+    if isinstance(source, DeviceFolder) or source.is_dir():
+        return {"."}
+    return set(map(posixpath.normpath, archive.require_complete_tar(source)))
 
 
 def upload_archive(
     fleet: Fleet,
     node: str,
     request: RestoreVolumeRequest,
-    source: Path,
+    source: RestoreSource,
     exclude: tuple[str, ...] = (),
 ) -> str:
     """Send an archive or a folder, and return the device's response once it is extracted."""
+    if isinstance(source, DeviceFolder):
+        return _import_folder(fleet, node, request, source)
     has_xattrs = archive.has_xattrs(source)
     rows = (each for each in fleet.snapshot.nodes() if each.name == node)
     if has_xattrs and any(XATTRS_FEATURE not in each.features for each in rows):
@@ -162,6 +185,21 @@ def upload_archive(
             archive.send_file(source, stream)
         stream.send_eof()
         return stream.read_all(KIB, None).decode(errors="replace")
+
+
+def _import_folder(
+    fleet: Fleet, node: str, restore: RestoreVolumeRequest, folder: DeviceFolder
+) -> str:
+    request = ImportFolderRequest(**structs.asdict(restore), folder=folder.path)
+    try:
+        with call_client.open_call(fleet, node, "volume-import", request) as stream:
+            terminal.print_message(f"copying {folder.path} on {node}")
+            return stream.read_all(KIB, None).decode(errors="replace")
+    except CommandExit as error:
+        if not report_texts.is_unknown_call_error(str(error)):
+            raise
+        problem = f"cannot copy {folder.path}: edge-node on {node} is older than 0.7.0"
+        raise CommandExit(error.code, f"{problem}; run `edgectl upgrade`") from error
 
 
 def _check_restore_target(fleet: Fleet, volume: VolumeRequest, node: str) -> bool:

@@ -254,6 +254,23 @@ def test_backup_reads_the_original_and_restore_sends_it_back(site, tmp_path):
     assert {call[0] for call in site.calls} == {"n1"}
 
 
+def test_folder_of_a_device_needs_a_full_path_a_device_and_a_new_release(site, monkeypatch):
+    site.deploy(db())
+    site.listed = {"n1": [LISTED]}
+    assert site.run("volumes restore --from-device srv shop/data@n1") == 2
+    assert site.run("volumes restore --from-device /srv shop/data") == 2
+    assert site.run("volumes restore --from-device /srv shop/data@n1") == 0
+    _, name, body, call = site.calls[-1]
+    assert (name, body.folder, call.sent) == ("volume-import", "/srv", b"")
+
+    def refuse(*_):
+        raise CommandExit(1, "n1: cannot volume-import: this device's edge-node is too old")
+
+    monkeypatch.setattr(type(call), "read_all", refuse)
+    assert site.run("volumes restore --from-device /srv shop/data@n1") == 1
+    assert "edgectl upgrade" in site.err
+
+
 def test_replicated_data_is_restored_only_where_the_workload_uses_it(site, tmp_path):
     site.deploy(db(replicate=Replicate()))
     site.report("n1", DB, data=[data_status()])
