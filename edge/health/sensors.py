@@ -12,6 +12,7 @@ from edge.names import workload_of
 from edge.rollout.windows import load_zone
 from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, format_series, matches_sensor
 from edge.telemetry.metric_units import with_unit
+from edge.trust.sites import signed_zone
 from edge.util.text_utils import join_truncated
 from edge.util.units import MINUTE
 
@@ -156,5 +157,6 @@ def check_storage(rows: FleetRows) -> Iterator[Problem]:
 
 def _format_time(rows: FleetRows, site: str, at: float) -> str:
     """Format a time in a site's zone. Each time names its zone, which changes in the summer."""
-    zone = load_zone(rows.time_zones.get(site, DEFAULT_ZONE)) or UTC
+    name = signed_zone(rows.ledger, site) or rows.time_zones.get(site, DEFAULT_ZONE)
+    zone = load_zone(name) or UTC
     return f"{datetime.fromtimestamp(at, zone):%Y-%m-%d %H:%M %Z}"

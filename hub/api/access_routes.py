@@ -17,6 +17,7 @@ from edge.api.links import LinkMade, Links, LinkSeries, LinkWish
 from edge.errors import RequestError
 from edge.trust import Ledger
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
+from edge.trust.sites import existing_sites
 from hub.api import requests
 from hub.api.openapi import Route
 from hub.api.permissions import Access
@@ -75,8 +76,8 @@ class DashboardLinkRoutes(Struct):
     async def _create(self, request: Request, *, site: str) -> Response:
         ledger = self._writer.state.ledger
         operator = require_fleet_wide_operator(request, ledger, "make a link")
-        if site and site not in readers.known_sites(ledger):
-            problem = f"site {site[:63]!r} has no device or join token; see `edgectl get nodes`"
+        if site and site not in existing_sites(ledger):
+            problem = f"site {site[:63]!r} does not exist; see `edgectl get sites`"
             raise RequestError(HTTPStatus.BAD_REQUEST, "no-site", problem)
         if not self._url:
             problem = "the hub's shared dashboard is disabled: set `dashboard` in hub.toml"

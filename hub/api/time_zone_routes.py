@@ -9,12 +9,12 @@ from starlette.responses import Response
 from edge.api.series import SiteTimeZone, TimeZones
 from edge.errors import RequestError
 from edge.trust import authority
+from edge.trust.sites import existing_sites, signed_zone
 from hub.api import requests
 from hub.api.openapi import Route
 from hub.api.permissions import Access
 from hub.fleet.rate_limits import QuotaReservation, ResourceQuota
 from hub.intake.writer import StateWriter
-from hub.keys import readers
 from hub.readings import time_zones
 
 REQUEST_MAX_BYTES = 1024
@@ -28,7 +28,7 @@ class TimeZoneRoutes(Struct, frozen=True):
     @Route("GET /v1/time-zones", Access.VIEW, "The time zone of each site", TimeZones)
     async def list_zones(self, _request: Request) -> Response:
         stored = time_zones.decode_zones(self.writer.get_db_metadata(time_zones.TIME_ZONES_DB_KEY))
-        sites = sorted(readers.known_sites(self.writer.state.ledger) | stored.keys())
+        sites = sorted(existing_sites(self.writer.state.ledger) | stored.keys())
         return requests.as_json(TimeZones(sites={e: self.writer.series.zone(e) for e in sites}))
 
     @Route(
@@ -37,7 +37,7 @@ class TimeZoneRoutes(Struct, frozen=True):
         "Set the time zone of a site's hourly and daily totals",
         SiteTimeZone,
         body=SiteTimeZone,
-        errors=(400, 404, 413),
+        errors=(400, 404, 409, 413),
     )
     async def set_zone(self, request: Request) -> Response:
         site = request.path_params["name"]
@@ -46,9 +46,13 @@ class TimeZoneRoutes(Struct, frozen=True):
         if not authority.scope_covers_device(operator.scope, site, {}):
             problem = f"site {site[:63]!r} is outside your scope; ask a fleet-wide operator"
             raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", problem)
-        if site not in readers.known_sites(ledger):
-            problem = f"site {site[:63]!r} has no device or join token; see `edgectl get nodes`"
+        if site not in existing_sites(ledger):
+            problem = f"site {site[:63]!r} does not exist; see `edgectl get sites`"
             raise requests.not_found(problem)
+        if signed := signed_zone(ledger, site):
+            problem = f"site {site} has the signed time zone {signed}"
+            advice = "an operator without a scope can change it with this release's edgectl"
+            raise RequestError(HTTPStatus.CONFLICT, "conflict", f"{problem}; {advice}")
         no_quota = QuotaReservation(ResourceQuota(total_max=0, sender_max=0), "")
         body = await requests.read_body(request, REQUEST_MAX_BYTES, no_quota)
         wanted = requests.decode_body(body, SiteTimeZone)

@@ -21,11 +21,6 @@ def may_grant_read_access(ledger: Ledger, signers: Collection[str]) -> bool:
     return has_unscoped and authority.are_current_operators(ledger, signers)
 
 
-def known_sites(ledger: Ledger) -> set[str]:
-    """Return the sites that have or had a device or a join token, to catch a mistyped name."""
-    return {e.site for e in ledger.vouchers.values()} | {e.site for e in ledger.nodes.values()}
-
-
 def operator_name(ledger: Ledger, key: str) -> str:
     """Return the name of a current or former operator or restricted key; "" if unknown."""
     operator = ledger.operators.get(key) or ledger.restricted_keys.get(key)

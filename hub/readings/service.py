@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from edge.api.series import DEFAULT_ZONE, Period, SeriesRow, TotalRow
+from edge.api.series import Period, SeriesRow, TotalRow
 from edge.errors import StoreError
 from edge.health import Kind, Problem
 from edge.telemetry.series import (
@@ -123,8 +123,8 @@ class SeriesService:
 
     def zone(self, site: str) -> str:
         """Return the name of a site's time zone."""
-        zones = time_zones.decode_zones(self._get_metadata(time_zones.TIME_ZONES_DB_KEY))
-        return zones.get(site, DEFAULT_ZONE)
+        stored = self._get_metadata(time_zones.TIME_ZONES_DB_KEY)
+        return time_zones.zone_of(self._get_state().ledger, stored, site)
 
     def build_answer(self, node: str, ids: tuple[str, ...]) -> StoredBatches:
         """Return the message that acknowledges a device's batches."""

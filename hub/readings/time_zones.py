@@ -1,4 +1,8 @@
-"""The time zones of sites. They are in the hub's main database, which all hubs share."""
+"""The time zones of sites' totals.
+
+A site's record has its zone. The hub's main database has the unsigned ones, which 0.6.0 or an
+operator with a scope has set.
+"""
 
 from collections.abc import Mapping
 from functools import lru_cache
@@ -7,6 +11,8 @@ import msgspec
 
 from edge.api.series import DEFAULT_ZONE, Period
 from edge.rollout.windows import is_machine_local_zone, load_zone
+from edge.trust import Ledger
+from edge.trust.sites import signed_zone
 from edge.util import decoding
 from hub.readings.totals import Calendar
 
@@ -17,6 +23,11 @@ TIME_ZONES_DB_KEY = "site-time-zones"
 def decode_zones(text: str) -> Mapping[str, str]:
     """Return the zone of each site that has one."""
     return decoding.try_decode(text, dict[str, str]) or {}
+
+
+def zone_of(ledger: Ledger, stored: str, site: str) -> str:
+    """Return a site's signed zone, or else the unsigned one in ``stored``, or else UTC."""
+    return signed_zone(ledger, site) or decode_zones(stored).get(site, DEFAULT_ZONE)
 
 
 def set_zone(text: str, site: str, zone: str) -> str:

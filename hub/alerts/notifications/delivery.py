@@ -13,13 +13,13 @@ from msgspec import Struct, field, structs
 
 from edge.api.alerts import AlertRow
 from edge.errors import ConfigError, EdgeError, StoreError, Unreachable
+from edge.trust.sites import existing_sites
 from edge.util import decoding, files
 from hub.alerts.notifications import messages, outbox, receivers, transports, webhook_formats
 from hub.alerts.notifications.outbox import Notification, Outbox, SiteOutbox
 from hub.alerts.notifications.receivers import Email, Receiver, Webhook
 from hub.alerts.notifications.transports import RejectedError, ServerError
 from hub.intake.writer import StateWriter
-from hub.keys import readers
 from hub.store.records import WriteBatch
 
 OUTBOX_DB_KEY = "alerts-outbox"
@@ -106,10 +106,10 @@ class AlertNotifier(Struct, kw_only=True):
     def receiver_problems(self) -> dict[str, str]:
         """Return the error of each alert receiver that is missing notifications, by its name."""
         problems = dict(self.queue.errors)
-        known = readers.known_sites(self.writer.state.ledger) if self.site_queues else set()
+        known = existing_sites(self.writer.state.ledger) if self.site_queues else set()
         for name, each in self.site_queues.items():
             if unknown := sorted(set(each.sites) - known):
-                problems[name] = f"site {unknown[0]} has no device or join token; correct `sites`"
+                problems[name] = f"site {unknown[0]} does not exist; correct `sites`"
             problems |= each.outbox.errors
         return problems
 

@@ -55,7 +55,7 @@ def prepare(  # noqa: PLR0913 - one parameter for each option
         raise TrustError("not-authorised", f"{problem}: its order cannot be verified; {advice}")
     held_at = before.held_at if before else 0
     is_retired = is_off and (held_at or site in current.effective.held_sites)  # devices may be gone
-    devices = [] if is_retired else sites.require_site(fleet.snapshot.nodes(), site)
+    devices = [] if is_retired else sites.require_site(fleet.snapshot, site)
     revision = 0 if is_off else to or held_at or _running_revision(fleet, current, site)
     order = replace(site_stops.next_stop(fleet, newest, site, before), held_at=revision)
     warnings = []

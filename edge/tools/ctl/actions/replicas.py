@@ -51,7 +51,7 @@ def prepare_restart(
 def _find_restarts(fleet: Fleet, name: str, site: str, *, recreate: bool) -> Sequence[ReplicaRow]:
     rows = call_client.candidate_replicas(fleet, name)
     if site:
-        sites.require_site(fleet.snapshot.nodes(), site)
+        sites.require_site(fleet.snapshot, site)
         rows = sites.replicas_at(rows, site)
     if not name:
         active = [e for e in targets.placed_replicas(rows) if not conditions.is_paused(e)]

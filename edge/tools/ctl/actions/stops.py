@@ -101,7 +101,7 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool, verb: str = 
     before = stored if stored and stored.applies_to(deployment.version) else None
     is_retired = before is not None and not is_stop  # its devices may all have moved
     has_devices = site != ALL_SITES and not is_retired
-    devices = sites.require_site(fleet.snapshot.nodes(), site) if has_devices else []
+    devices = sites.require_site(fleet.snapshot, site) if has_devices else []
     is_verified = stored is None or site_stops.is_verified(fleet.snapshot, stored)
     if before and (name or before.held_at) and not is_verified:
         advice = "run `edgectl operator countersign` first, or name the whole deployment"

@@ -1,21 +1,18 @@
-"""Changes the floating addresses of sites, and restores those that the devices refuse."""
+"""Waits for changed floating addresses, and restores those that the devices refuse."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.api.nodes import NodeRow
 from edge.documents import SiteNetwork
-from edge.errors import ConfigError
 from edge.health import addresses
 from edge.health.rows import group_by_site
-from edge.tools.ctl.apply.fleet_file import ALL_SITES
-from edge.tools.ctl.fleet.fleet import Fleet, check_hub_supports_documents
-from edge.tools.ctl.output.exits import CommandExit, not_found
+from edge.tools.ctl.apply.site_plan import SitePlan
+from edge.tools.ctl.fleet.fleet import Fleet
+from edge.tools.ctl.output.exits import CommandExit
 from edge.tools.ctl.waiting import loop
 from edge.tools.ctl.waiting.addresses import AddressChanges, site_progress
-from edge.trust import authority
 from edge.util.text_utils import join_truncated
 
 
@@ -28,73 +25,39 @@ class AddressChange(Struct, frozen=True):
     is_new: bool
 
 
-def plan_changes(fleet: Fleet, wanted: Mapping[str, str]) -> tuple[AddressChange, ...]:
-    """Return an entry for each site in ``wanted``; raise if a new address cannot work."""
-    devices = group_by_site(fleet.snapshot.nodes())
-    changes = []
-    problems: list[str] = []
-    for site, address in sorted(wanted.items()):
-        current = current_network(fleet, site)
-        if site not in devices and (address or not current.version):
-            raise not_found(f"site {site!r} has no approved device; see `edgectl get nodes`")
-        is_unknown = is_lost(fleet, current)
-        if is_unknown:
-            fleet.ui.print_message(
-                f"warning: the hub has lost the network settings of site {site}; if it had a"
-                " failure timeout, set that again with `edgectl site failure-timeout`"
-            )
-        is_new = address != current.address or is_unknown
-        network = next_version(fleet, current, address) if is_new else current
-        changes.append(AddressChange(network, None if is_unknown else current.address, is_new))
-        if is_new and address:
-            problems += (f"site {site}: {why}" for why in _objections(address, devices[site]))
-    check_hub_supports_documents(new_documents(changes), fleet.hub)
-    if problems:
-        raise ConfigError(f"cannot set the address of {join_truncated(problems, separator='; ')}")
-    return tuple(changes)
+def in_plan(plan: SitePlan) -> Iterator[AddressChange]:
+    """Yield the addresses that a plan sets or removes."""
+    for change in plan.changes:
+        for network in (each for each in change.documents if isinstance(each, SiteNetwork)):
+            previous = None if change.has_lost_network else change.before.get("address", "")
+            if network.address != previous:
+                yield AddressChange(network, previous, is_new=True)
 
 
-def plan_folder_changes(fleet: Fleet, listed: Mapping[str, str]) -> Iterator[AddressChange]:
-    """Yield the new settings of ``fleet.toml``, and the earlier ones that are not in effect.
+def unchanged(fleet: Fleet, site: str) -> AddressChange:
+    network = current_network(fleet, site)
+    return AddressChange(network, network.address, is_new=False)
 
-    An unchanged site whose holder may be offline gets a warning, so that it fails no later run.
+
+def not_in_effect(fleet: Fleet, sites: Iterable[str]) -> Iterator[AddressChange]:
+    """Yield the earlier settings of these sites that the devices have not applied.
+
+    A site whose holder may be offline gets a warning instead, so that it fails no later run.
     """
     devices = group_by_site(fleet.snapshot.nodes())
-    wanted = dict(listed)
-    if (default := wanted.pop(ALL_SITES, None)) is not None:
-        scope = fleet.local_operator.scope
-        enrolled = {each.site for each in fleet.snapshot.devices().values()}
-        for site in enrolled & devices.keys():
-            if authority.scope_covers_device(scope, site, {}):
-                wanted.setdefault(site, default)
     unknown = []
-    for change in plan_changes(fleet, wanted):
-        site = change.network.site
+    for site in sites:
+        change = unchanged(fleet, site)
         rows = devices.get(site, ())
         state = site_progress(change.network, rows).state
         is_offline = any(addresses.unavailable_state(row) == "offline" for row in rows)
-        if state == "running" and is_offline and not change.is_new:
+        if state == "running" and is_offline:
             unknown.append(site)
-        elif change.is_new or state != "done":
+        elif state != "done":
             yield change
     if unknown:
         problem = f"cannot confirm the floating address of {join_truncated(unknown)}"
         fleet.ui.print_message(f"warning: {problem}: devices are offline")
-
-
-def describe_changes(changes: Iterable[AddressChange]) -> Iterator[tuple[str, str, str]]:
-    """Yield an (object, setting, value) row for each group of sites with the same change."""
-    groups: dict[str, list[str]] = {}
-    for change in changes:
-        if change.is_new:
-            text = f"{change.previous_address or 'none'} → {change.network.address or 'none'}"
-            groups.setdefault(text, []).append(change.network.site)
-    for text, sites in groups.items():
-        yield f"site/{join_truncated(sites)}", "address", text
-
-
-def new_documents(changes: Iterable[AddressChange]) -> list[SiteNetwork]:
-    return [each.network for each in changes if each.is_new]
 
 
 def current_network(fleet: Fleet, site: str) -> SiteNetwork:
@@ -103,13 +66,7 @@ def current_network(fleet: Fleet, site: str) -> SiteNetwork:
     return fleet.snapshot.documents("network/").newest(SiteNetwork).get(site, default)
 
 
-def is_lost(fleet: Fleet, current: SiteNetwork) -> bool:
-    """Return whether the devices may have settings that the hub cannot provide."""
-    is_missing = not current.version and current.stream in fleet.ledger.heads  # a restored hub
-    return is_missing or current.stream in fleet.snapshot.rejected
-
-
-def next_version(fleet: Fleet, network: SiteNetwork, address: str) -> SiteNetwork:
+def _next_version(fleet: Fleet, network: SiteNetwork, address: str) -> SiteNetwork:
     return replace(
         network,
         address=address,
@@ -117,12 +74,6 @@ def next_version(fleet: Fleet, network: SiteNetwork, address: str) -> SiteNetwor
         issued_at=fleet.now(),
         scope=fleet.local_operator.scope.name,
     )
-
-
-def _objections(address: str, devices: Sequence[NodeRow]) -> Iterator[str]:
-    for row in devices:
-        if row.address == address:
-            yield f"{address} is the address of {row.name}; choose a free one in the same subnet"
 
 
 def confirm_changes(
@@ -146,7 +97,7 @@ def confirm_changes(
             if change.previous_address is None:
                 summary += "; the hub has lost the previous setting, so set that again if needed"
             elif progress.state == "failed" and change.is_new:
-                restored.append(next_version(fleet, change.network, change.previous_address))
+                restored.append(_next_version(fleet, change.network, change.previous_address))
                 summary += f"; restored the previous setting ({change.previous_address or 'off'})"
             if progress.exit_code:
                 errors.append(CommandExit(progress.exit_code, summary))
@@ -169,6 +120,8 @@ def summarise_sites(fleet: Fleet, changes: Iterable[AddressChange]) -> str:
     for network in (each.network for each in changes):
         site = network.site
         status = addresses.site_address(site, network.address, devices.get(site, ()), nodes)
+        if site not in devices:
+            continue
         if problem := addresses.find_problem(status):
             warnings.append(f"warning: {problem.summary}; {problem.advice}")
         else:

@@ -12,14 +12,15 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import trust
-from edge.documents import Document, Node, Secret, Tombstone
+from edge.documents import Document, Node, Secret, SiteNetwork, Tombstone
 from edge.errors import ConfigError
 from edge.rollout import windows
 from edge.rollout.waves import spread_key
 from edge.status import rollout_status
-from edge.tools.ctl.apply import address_changes, fleet_file, voter_changes
+from edge.tools.ctl.apply import address_changes, fleet_file, site_changes, site_plan, voter_changes
 from edge.tools.ctl.apply.address_changes import AddressChange
 from edge.tools.ctl.apply.folder import ManifestFolder
+from edge.tools.ctl.apply.site_plan import SitePlan, WantedSettings
 from edge.tools.ctl.apply.voter_changes import VoterChange
 from edge.tools.ctl.compose.service import syntax
 from edge.tools.ctl.deploy import pipeline, submission
@@ -37,6 +38,7 @@ from edge.tools.ctl.output.exits import CommandExit
 from edge.tools.ctl.rollout import outcome
 from edge.tools.ctl.secrets.sealed import OPERATOR_PREFIX
 from edge.tools.ctl.waiting.operation import DEFAULT_TIMEOUT
+from edge.trust import authority
 from edge.util.text_utils import join_truncated, pluralise
 
 
@@ -48,8 +50,9 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     nodes: tuple[Node, ...] = ()
     """The updated settings (`node` documents) of the devices whose labels change."""
     voter_changes: tuple[VoterChange, ...] = ()
+    sites: SitePlan = SitePlan()
     addresses: tuple[AddressChange, ...] = ()
-    """The floating addresses to change, and the unchanged ones that are not in effect."""
+    """The unchanged floating addresses that are not in effect."""
     deletions: tuple[Tombstone, ...] = ()
     unfinished: tuple[str, ...] = ()
     """The unchanged deployments of which an online device still runs an older revision."""
@@ -84,8 +87,8 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     @property
     def count(self) -> int:
         deploys = (*self.changed_deploys, *self.secret_deliveries)
-        networks = address_changes.new_documents(self.addresses)
-        return sum(map(len, (deploys, self.nodes, self.voter_changes, networks, self.deletions)))
+        sites = [each for each in self.sites.changes if each.documents]
+        return sum(map(len, (deploys, self.nodes, self.voter_changes, sites, self.deletions)))
 
 
 def _device_secrets(documents: Sequence[Document]) -> list[Secret]:
@@ -119,13 +122,13 @@ def compute_changes(  # noqa: PLR0913 - four are flags
     ]
     rows, nodes = pipeline.label_devices(fleet, rows, requests, is_dry=is_dry)
     new_voters = tuple(voter_changes.plan_voter_changes(fleet, rows.voters, rows.nodes, nodes))
-    addresses = tuple(address_changes.plan_folder_changes(fleet, folder.fleet.addresses))
+    sites, addresses = _plan_sites(fleet, folder.fleet.sites)
     drafts = []
     for resolved in requests:
         request = replace(
             resolved,
             labels=rows.labels,
-            addresses={each.network.site: each.network.address for each in addresses},
+            addresses={each.site: each.after.get("address", "") for each in sites.changes},
             set=folder.fleet.set,
             is_as_written=is_as_written,
             is_dry=is_dry,
@@ -142,10 +145,26 @@ def compute_changes(  # noqa: PLR0913 - four are flags
         nodes=nodes,
         label_warnings=label_warnings,
         voter_changes=new_voters,
+        sites=sites,
         addresses=addresses,
         deletions=pruned,
         unfinished=tuple(each.plan.name for each in drafts if is_unfinished(fleet, each, rows)),
     )
+
+
+def _plan_sites(fleet: Fleet, listed: WantedSettings) -> tuple[SitePlan, tuple[AddressChange, ...]]:
+    """Return the changes of the sites, and the unchanged addresses that are not in effect."""
+    wanted = dict(listed)
+    if defaults := wanted.pop(fleet_file.ALL_SITES, None):
+        scope = fleet.local_operator.scope
+        for site in sorted(fleet.snapshot.sites() | wanted.keys()):
+            if authority.scope_covers_device(scope, site, {}):
+                wanted[site] = {**defaults, **wanted.get(site, {})}
+    planned = site_changes.plan(fleet, wanted, can_create=True)
+    site_changes.require_valid(planned)
+    changed = {each.site for each in planned.documents if isinstance(each, SiteNetwork)}
+    unchanged = [site for site in wanted if "address" in wanted[site] and site not in changed]
+    return planned, tuple(address_changes.not_in_effect(fleet, unchanged))
 
 
 def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> bool:
@@ -214,7 +233,7 @@ def fleet_setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
         before = ", ".join(voter_change.before) or "none"
         after = ", ".join(voter_change.after)
         rows.append((f"site/{voter_change.site}", "voters", f"{before} → {after}"))
-    return [*rows, *address_changes.describe_changes(change.addresses)]
+    return [*rows, *site_plan.describe(change.sites)]
 
 
 def format_changes(change: ChangeSet) -> str:
@@ -226,7 +245,7 @@ def format_changes(change: ChangeSet) -> str:
         rows.append((draft.plan.name, "update" if draft.before else "create", _details(draft)))
     rows += [(e.plan.name, "secrets", "send to more devices") for e in change.secret_deliveries]
     rows += [(name, "wait", "the last rollout has not finished") for name in change.unfinished]
-    if sites := join_truncated(each.network.site for each in change.addresses if not each.is_new):
+    if sites := join_truncated(each.network.site for each in change.addresses):
         rows.append((f"site/{sites}", "wait", "the address setting is not in effect"))
     rows += [(each.name, "delete", "no longer in the folder") for each in change.deletions]
     return tables.format_table(("NAME", "CHANGE", "DETAILS"), rows)
@@ -244,28 +263,31 @@ def _details(draft: PreparedDeploy) -> str:
 def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> CommandExit | None:
     """Sign all changes and submit them to the hub in one request.
 
-    Device labels go first, because scheduling uses them. A document that several manifests need is
+    Labels and values go first, as replicas use them. A document that several manifests need is
     submitted once. If a site's quorum members (voters) change in several steps, the later steps are
-    submitted separately. The error of a floating address is returned, because the rest goes on.
+    submitted separately. The error of a site's settings is returned, because the rest goes on.
     """
     time_limit = DEFAULT_TIMEOUT if timeout is None else timeout
     for draft in change.drafts:
         submission.upload_images(fleet, draft)
+    site_changes.require_unchanged(fleet, change.sites)
+    networks = [each for each in change.sites.documents if isinstance(each, SiteNetwork)]
     documents: list[Document] = [*change.nodes]
+    documents += (each for each in change.sites.documents if not isinstance(each, SiteNetwork))
     for voter_change in change.voter_changes:
         voter_changes.wait_for_voter_majority(fleet, voter_change.site, time_limit)
         documents.append(next_voter_list_document(fleet, voter_change.site, voter_change.steps[0]))
     for draft in change.drafts:
         documents += [*draft.secret_changes.documents, *draft.voters]
         documents += submission.revision_documents(fleet, draft)
-    # These go last, so that no rejected document leaves an address changed but unconfirmed.
-    networks = address_changes.new_documents(change.addresses)
+    # Networks go last, so that no rejected document leaves an address changed but unconfirmed.
     _submit_and_report(fleet, (*documents, *change.deletions, *networks))
     for draft in change.drafts:
         submission.report_missing_secrets(fleet, draft)
-    error = address_changes.confirm_changes(fleet, change.addresses, timeout)
-    if change.addresses:
-        report = str(error) if error else address_changes.summarise_sites(fleet, change.addresses)
+    error = site_changes.await_changes(fleet, change.sites, timeout, change.addresses)
+    addresses = (*address_changes.in_plan(change.sites), *change.addresses)
+    if error or addresses:
+        report = str(error) if error else address_changes.summarise_sites(fleet, addresses)
         for line in report.splitlines():
             fleet.ui.print_message(line)
     for voter_change in change.voter_changes:

@@ -1,34 +1,9 @@
-"""Changes a site's failure timeout, and finds the devices and leases that do not follow it."""
+"""Finds the leases that are too short for a site's failure timeout."""
 
 from collections.abc import Iterator
 
-from msgspec.structs import replace
-
 from edge.documents import SiteNetwork
-from edge.errors import ConfigError
-from edge.tools.ctl.apply import address_changes
 from edge.tools.ctl.fleet.fleet import Fleet
-
-
-def submit_timeout(fleet: Fleet, current: SiteNetwork, seconds: float) -> SiteNetwork:
-    """Return the site's settings with this timeout, after signing them if they are new."""
-    if seconds == current.failure_timeout:
-        return current
-    network = address_changes.next_version(fleet, current, current.address)
-    network = replace(network, failure_timeout=seconds)
-    fleet.submit(network)
-    return network
-
-
-def known_network(fleet: Fleet, site: str) -> SiteNetwork:
-    """Return a site's settings; raise if they are lost, as new ones would remove its address."""
-    network = address_changes.current_network(fleet, site)
-    if address_changes.is_lost(fleet, network):
-        raise ConfigError(
-            f"the hub has no valid copy of the network settings of site {site};"
-            f" first run `edgectl site address {site}` with its address or with --off"
-        )
-    return network
 
 
 def shorter_leases(fleet: Fleet, network: SiteNetwork) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Parses ``fleet.toml``: the target fleet, device labels and each site's voters and address."""
+"""Parses ``fleet.toml``: the target fleet, device labels and the sites' settings."""
 
 from collections.abc import Callable, Mapping
 
@@ -6,8 +6,9 @@ from msgspec import Struct, field
 
 from edge.errors import ManifestError
 from edge.manifest import converters, parser, scalars
-from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_table
-from edge.services.floating_address import address_problem
+from edge.manifest.fields import Place, TomlTable, as_written, convert_or_raise_at, expect_table
+from edge.status.site_settings import SETTING_KEYS, VALUE_PREFIX
+from edge.tools.ctl.apply import site_keys
 from edge.tools.ctl.failover.voters import VOTERS_MAX
 from edge.tools.ctl.fleet.approval import label_problem
 from edge.util.units import MIB
@@ -18,6 +19,11 @@ NODES_MAX = 10_000
 FLEET_FILE_MAX_BYTES = 4 * MIB  # 400 bytes for each device
 TOP_LEVEL_KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
 NODE_TABLE_KEYS = {"labels": "", "site": "a device's site comes from its join token; remove `site`"}
+
+SITE_TABLE_KEYS = dict.fromkeys((*SETTING_KEYS, "values", "voters"), "") | {
+    "hours": "write `opens` and `lasts`",
+    "zone": "write `timezone`",
+}
 
 
 class FleetFile(Struct, frozen=True, kw_only=True):
@@ -31,8 +37,8 @@ class FleetFile(Struct, frozen=True, kw_only=True):
     """Device name → the labels that the device must have. Its other labels are kept."""
     voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Site → the sorted names of the devices that form its failover quorum (voters)."""
-    addresses: Mapping[str, str] = field(default_factory=dict)
-    """Site or `ALL_SITES` → its floating address, or "" to remove it."""
+    sites: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """Site or `ALL_SITES` → its settings and values, where "" removes one."""
     images_from: str = ""
     """The relative path of the staging folder, whose image digests `edgectl pin` copies."""
 
@@ -46,7 +52,7 @@ def parse_fleet_file(text: str, *, file: str = FLEET_FILE_NAME) -> FleetFile:
         set=root.read("set", converters.parse_name, ""),
         labels=labels,
         voters=_read_tables(root, "site", _voters),
-        addresses=_read_tables(root, "site", _address),
+        sites=_read_tables(root, "site", _settings),
         images_from=root.read("images_from", scalars.parse_text, ""),
     )
 
@@ -59,7 +65,7 @@ def _read_tables[T](
     for text, value, at in root.read_entries(key, NODES_MAX):
         table = TomlTable(content=expect_table(value, at), place=at)
         if (key, text) == ("site", ALL_SITES):
-            table.check_keys({"address": "", "voters": "list the voters under each site's name"})
+            table.check_keys(SITE_TABLE_KEYS | {"voters": "list the voters under each site's name"})
         else:
             convert_or_raise_at(text, converters.parse_name, at)
         if (result := read(table)) is not None:
@@ -67,18 +73,26 @@ def _read_tables[T](
     return results
 
 
-def _address(table: TomlTable) -> str | None:
-    if "address" not in table.content:
+def _settings(table: TomlTable) -> dict[str, str] | None:
+    if table.content.keys() == {"voters"}:
         return None
-    address = table.read("address", scalars.parse_text, "")
-    if address and (why := address_problem(address)):
-        raise table.error("address", f"cannot use {address!r} as a floating address: {why}")
-    return address
+    given = (key for key in SETTING_KEYS if key in table.content)
+    settings = {key: _setting(key, table.content[key], table.place.at(key)) for key in given}
+    for key, value, at in table.read_entries("values"):
+        settings[VALUE_PREFIX + key] = _setting(VALUE_PREFIX + key, value, at)
+    return settings
+
+
+def _setting(key: str, value: object, at: Place) -> str:
+    def parse(text: object) -> str:
+        return site_keys.parse_setting(key, scalars.parse_text(text))
+
+    return convert_or_raise_at(as_written(value, at), parse, at)
 
 
 def _voters(table: TomlTable) -> tuple[str, ...] | None:
-    table.check_keys({"voters": "", "address": ""})
-    if table.content.keys() == {"address"}:
+    table.check_keys(SITE_TABLE_KEYS)
+    if "voters" not in table.content:
         return None
     names = table.read_list("voters", converters.parse_name)
     if not 0 < len(names) <= VOTERS_MAX:

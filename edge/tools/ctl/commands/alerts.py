@@ -37,7 +37,7 @@ def alerts(opts: GlobalOptions, site: str, *, is_all: bool, is_watched: bool) ->
     """List active alerts, with their age and a suggested action."""
     with open_fleet(opts.context) as fleet:
         if site:
-            sites.require_site(fleet.snapshot.nodes(), site)
+            sites.require_site(fleet.snapshot, site)
 
         def fetch(last_etag: str, wait: float) -> tuple[Sequence[AlertRow] | None, str]:
             reply, etag = fleet.hub.list_alerts_if_changed(last_etag, wait)

@@ -87,7 +87,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     """Deploy every changed manifest in FOLDER, and watch the rollouts.
 
     All files are validated before anything is signed. An optional fleet.toml in FOLDER sets device
-    labels, and each site's quorum voters and floating address. --prune deletes the deployments that
+    labels, and each site's settings, values and voters. --prune deletes the deployments that
     were applied from this folder earlier and whose manifests are gone. An image is built only if
     images.lock does not pin it yet, or with --build, --no-cache or --pull.
     """
@@ -119,15 +119,15 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         for warning in change.label_warnings:
             terminal.print_message(f"warning: {warning}")
         _confirm_changes(change, fleet_name, is_yes=yes)
-        address_error = changeset.submit_changes(fleet, change, timeout)
+        site_error = changeset.submit_changes(fleet, change, timeout)
         workloads = (each for draft in change.drafts for each in draft.deployment.workloads)
         if message := write_pinned_builds(manifest_folder, workloads):
             terminal.print_message(message)
         watched = change.watched_deploys
         _watch_deployments(fleet, watched, timeout, allow_unplaced=allow_unplaced)
         _watch_deletions(fleet, change, DEFAULT_TIMEOUT if timeout is None else timeout)
-        if address_error:
-            raise CommandExit(address_error.code, "not all floating addresses are in effect")
+        if site_error:
+            raise CommandExit(site_error.code, "not all settings of the sites are in effect")
     exit_if_changed(exit_code=exit_code, is_changed=bool(change.count))
 
 

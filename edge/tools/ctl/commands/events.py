@@ -36,7 +36,7 @@ def events(  # noqa: PLR0913 - one parameter for each option
     With -o json, each event is printed on its own line.
     """
     with open_fleet(opts.context) as fleet:
-        if site and (problem := sites.unknown_site_problem(fleet.snapshot.nodes(), site)):
+        if site and (problem := sites.unknown_site_problem(fleet.snapshot, site)):
             terminal.print_message(f"warning: {problem}")  # a former site still has its history
         site = site or next((each["site"] for each in labels if "site" in each), "")
         query = EventFilter(site=site, since=time.time() - since if since else 0.0)

@@ -113,7 +113,7 @@ def logs(
     with open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(name), calls=1)
         if site:
-            sites.require_site(fleet.snapshot.nodes(), site)
+            sites.require_site(fleet.snapshot, site)
         request = DeviceLogsRequest(lines=lines, since=since, follow=flags["follow"])
 
         def find(rows: tuple[ReplicaRow, ...]) -> tuple[LogTarget, ...]:

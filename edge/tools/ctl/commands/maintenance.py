@@ -5,10 +5,10 @@ from collections.abc import Mapping
 import click
 
 from edge.documents import Maintenance
+from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.tools.ctl.output import tables
-from edge.tools.ctl.output.exits import not_found
 
 
 @click.command()
@@ -46,8 +46,7 @@ def describe_maintenance_windows(windows: Mapping[str, float]) -> tuple[str, ...
 
 
 def _sign(fleet: Fleet, site: str, duration: float) -> None:
-    if not any(row.site == site for row in fleet.snapshot.nodes()):
-        raise not_found(f"cannot find site {site!r}: no device is there; see `edgectl get nodes`")
+    sites.require_site(fleet.snapshot, site)
     now = fleet.now()
     document = Maintenance(
         fleet=fleet.context.fleet,

@@ -9,7 +9,7 @@ import click
 from edge.errors import EdgeError
 from edge.tools.ctl.commands.shared import input_files
 from edge.tools.ctl.compose.selection import ComposeOptions
-from edge.tools.ctl.fleet import prefetch
+from edge.tools.ctl.fleet import prefetch, sites
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.hub import paths
 from edge.tools.ctl.options import (
@@ -20,7 +20,7 @@ from edge.tools.ctl.options import (
     scope_options,
 )
 from edge.tools.ctl.output import terminal
-from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.util.text_utils import join_truncated
 lazy from edge.tools.ctl.apply import changeset, folder
 lazy from edge.tools.ctl.commands.shared import confirmation
@@ -74,8 +74,7 @@ def plan(  # noqa: PLR0913 - one parameter for each option
         plans = [download_sizes.plan_with_download_sizes(fleet, each) for each in drafts]
         shown = plans
         if site is not None:
-            if all(row.site != site for row in fleet.snapshot.nodes()):
-                raise not_found(f"there is no site {site!r}; see `edgectl get nodes`")
+            sites.require_site(fleet.snapshot, site)
             pairs = zip(plans, drafts, strict=True)
             shown = [by_site.only_site(each, draft.impact_input, site) for each, draft in pairs]
     _show(opts, file, [_render_plan(opts, each, has_site=site is not None) for each in shown])

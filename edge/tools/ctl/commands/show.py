@@ -115,7 +115,7 @@ def list_inventory(opts: GlobalOptions, site: str, image: str | None, *, is_csv:
         _warn_if_stale(fleet)
         rows = [row for row in fleet.hub.list_inventory() if site in {"", row.site}]
         if site and not rows:
-            sites.require_site(fleet.snapshot.nodes(), site)
+            sites.require_site(fleet.snapshot, site)
             terminal.print_message(f"site {site} has no active device within your scope")
     if image:
         rows = list(inventory.select_image(rows, image))
@@ -174,7 +174,7 @@ def ps(
     with open_fleet(opts.context) as fleet:
         _warn_if_stale(fleet)
         if site:
-            sites.require_site(fleet.snapshot.nodes(), site)
+            sites.require_site(fleet.snapshot, site)
 
         def fetch(since: str, wait: float) -> tuple[Sequence[ReplicaRow] | None, str]:
             rows, etag = fleet.hub.list_replicas_if_changed(deployment, since, wait)

@@ -1,24 +1,32 @@
-"""`edgectl site`: manages a site's floating address, DNS, failure timeout, quorum and time zone."""
+"""`edgectl site`: creates sites, and changes their settings and values."""
 
 from collections.abc import Iterable, Sequence
 
 import click
 
 from edge.api.nodes import NodeRow
+from edge.api.series import DEFAULT_ZONE
 from edge.documents import SiteNetwork, SiteSettings, Voters
 from edge.documents.operator_signed import FAILURE_TIMEOUT_MAX
 from edge.health import addresses
 from edge.health.dns import silent_devices
 from edge.health.rows import group_by_site
 from edge.services import floating_address, site_dns
-from edge.tools.ctl.apply import address_changes, failure_timeout
+from edge.tools.ctl.apply import (
+    address_changes,
+    failure_timeout,
+    site_changes,
+    site_keys,
+    site_plan,
+)
+from edge.tools.ctl.apply.site_keys import FAILURE_TIMEOUT_MIN
 from edge.tools.ctl.failover import initial_voters, voter_status, voters
 from edge.tools.ctl.failover.voter_status import VoterStatus
 from edge.tools.ctl.failover.voters import VoterChangeRequest
-from edge.tools.ctl.fleet import approval
+from edge.tools.ctl.fleet import approval, sites
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.tools.ctl.options import DURATION_PARAM, GlobalOptions, global_options
+from edge.tools.ctl.options import DURATION_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.tools.ctl.output import tables, terminal
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.waiting import loop
@@ -26,17 +34,70 @@ from edge.tools.ctl.waiting.addresses import site_progress
 from edge.tools.ctl.waiting.failure_timeout import FailureTimeoutChange, pending_devices
 from edge.tools.ctl.waiting.loop import Poller
 from edge.tools.ctl.waiting.operation import BestEffort
+from edge.trust import authority
+from edge.trust.sites import signed_zone
 from edge.util.text_utils import join_truncated
+from edge.util.units import format_exact_duration
 
 DNS_CONFIRMATION_TIMEOUT = 10.0
 """Seconds to wait for the devices to report that they answer DNS."""
 PORTS_SHOWN = 10
-FAILURE_TIMEOUT_MIN = 1.0  # seconds; the failure detector needs about as long
 
 
 @click.group()
 def site() -> None:
-    """Manage a site's address, DNS, failover and time zone."""
+    """Create sites, and manage their settings and values."""
+
+
+@site.command("set")
+@click.argument("site_name", metavar="SITE", type=NAME_PARAM)
+@click.argument("pairs", metavar="[KEY=VALUE]...", nargs=-1)
+@click.option("--unset", metavar="KEY", multiple=True, help="Remove a setting or a value.")
+@click.option("--reset", is_flag=True, help="Replace a record that the hub has lost.")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to wait for the devices.")
+@global_options
+def set_settings(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions,
+    *,
+    site_name: str,
+    pairs: Sequence[str],
+    unset: Sequence[str],
+    reset: bool,
+    timeout: float | None,
+) -> None:
+    """Create SITE, or change its settings and values.
+
+    The settings are timezone, opens, lasts, address, dns and failure_timeout. Any other KEY is a
+    value, which manifests use as @{KEY}. Values are not encrypted; use `edgectl secret set` for
+    passwords.
+    """
+    wanted = {site_name: _parse_pairs([*pairs, *(f"{key}=" for key in unset)])}
+    with open_fleet(opts.context) as fleet:
+        planned = site_changes.plan(fleet, wanted, can_create=True, can_reopen=True, is_reset=reset)
+        site_changes.submit(fleet, planned, timeout)
+    (change,) = planned.changes
+    outcome = {"create": "created", "update": "changed"}.get(change.action, "unchanged")
+    details = (
+        f"  {key}: {site_plan.format_difference(*e)}" for key, e in change.differences.items()
+    )
+    result = {"site": site_name, "action": change.action, "settings": change.after}
+    opts.print_result(result, "\n".join((f"site {site_name} {outcome}", *details)))
+
+
+def _parse_pairs(pairs: Iterable[str]) -> dict[str, str]:
+    settings = {}
+    for pair in pairs:
+        name, equals, text = pair.partition("=")
+        if not equals:
+            raise click.UsageError("write KEY=VALUE, in quotes if it has spaces, or --unset KEY")
+        try:
+            key = site_keys.canonical_key(name)
+        except ValueError as error:
+            raise click.UsageError(str(error)) from error
+        if key in settings:
+            raise click.UsageError(f"cannot set {name} twice")
+        settings[key] = text
+    return settings
 
 
 @site.command("voters")
@@ -82,11 +143,11 @@ def manage_address(
     if address is not None and (why := floating_address.address_problem(address)):
         raise click.UsageError(f"cannot use {address!r} as a floating address: {why}")
     with open_fleet(opts.context) as fleet:
+        sites.require_site(fleet.snapshot, site_name)
         if address or off:
-            changes = address_changes.plan_changes(fleet, {site_name: address or ""})
-            if documents := address_changes.new_documents(changes):
-                fleet.submit(*documents)
-            if error := address_changes.confirm_changes(fleet, changes, timeout):
+            planned = site_changes.change(fleet, site_name, {"address": address or ""}, timeout)
+            earlier = [] if planned.documents else [address_changes.unchanged(fleet, site_name)]
+            if error := address_changes.confirm_changes(fleet, earlier, timeout):
                 raise error
         _print_address(opts, fleet, site_name)
     if address:
@@ -96,9 +157,10 @@ def manage_address(
 def _print_address(opts: GlobalOptions, fleet: Fleet, site_name: str) -> None:
     network = address_changes.current_network(fleet, site_name)
     devices = _site_devices(fleet.snapshot.nodes(), site_name)
-    if not (devices or network.version):
-        raise not_found(f"site {site_name!r} has no approved device; see `edgectl get nodes`")
     status = addresses.site_address(site_name, network.address, devices, fleet.snapshot.nodes())
+    if status.address and not devices:
+        opts.print_result(status, f"site {site_name}: its first device will hold {status.address}")
+        return
     text = f"site {site_name}: {status.summary}"
     ports = f"\n  {_format_site_ports(fleet, site_name)}" if status.address else ""
     opts.print_result(status, text + ports)
@@ -142,12 +204,13 @@ def manage_failure_timeout(
         limits = f"{FAILURE_TIMEOUT_MIN:g}s to {FAILURE_TIMEOUT_MAX:g}s"
         raise click.UsageError(f"cannot use {duration:g}s as a failure timeout: use {limits}")
     with open_fleet(opts.context) as fleet:
-        network = failure_timeout.known_network(fleet, site_name)
-        devices = _site_devices(fleet.snapshot.nodes(), site_name)
-        if not (devices or network.version):
-            raise not_found(f"site {site_name!r} has no approved device; see `edgectl get nodes`")
+        sites.require_site(fleet.snapshot, site_name)
         if duration or auto:
-            network = failure_timeout.submit_timeout(fleet, network, duration or 0.0)
+            text = format_exact_duration(duration) if duration else ""
+            site_changes.change(fleet, site_name, {"failure_timeout": text})
+        network = address_changes.current_network(fleet, site_name)
+        devices = _site_devices(fleet.snapshot.nodes(), site_name)
+        if devices and (duration or auto):
             change = FailureTimeoutChange(network=network)
             rows = loop.wait(change, Poller(fleet.hub.list_nodes_if_changed))
             devices = _site_devices(rows, site_name)
@@ -177,19 +240,23 @@ def _print_failure_timeout(
 @click.argument("zone", required=False)
 @global_options
 def manage_time_zone(opts: GlobalOptions, site_name: str, zone: str | None) -> None:
-    """Show or set the time zone of the hourly and daily totals of SITE.
+    """Show or set the time zone of SITE.
 
-    ZONE is a name such as Europe/Berlin; the default is UTC. Days whose readings have expired keep
-    their previous zone. Schedules and containers do not use this setting.
+    ZONE is a name such as Europe/Berlin. Opening hours, @{timezone} and the hourly and daily totals
+    follow it; without one, totals use UTC. Days whose readings have expired keep their previous
+    zone. An operator with a scope can only set the zone of the totals, for a site that has none.
     """
     with open_fleet(opts.context) as fleet:
-        zones = fleet.hub.list_time_zones()
-        if site_name not in zones:
-            problem = f"site {site_name!r} has no device or join token; see `edgectl get nodes`"
-            raise not_found(problem)
-        if zone is not None:
+        sites.require_site(fleet.snapshot, site_name)
+        if zone is not None and authority.is_fleet_wide_scope(fleet.local_operator.scope):
+            site_changes.change(fleet, site_name, {"timezone": zone})
+        elif zone is not None:
             fleet.hub.set_time_zone(site_name, zone)
-    zone = zone or zones[site_name]
+        zone = fleet.hub.list_time_zones().get(site_name, DEFAULT_ZONE)
+        signed = signed_zone(fleet.snapshot.documents(f"record/{site_name}"), site_name)
+    zone = signed or zone
+    if not signed:
+        terminal.print_message("note: no zone is signed for this site, so only totals use this one")
     opts.print_result(
         {"site": site_name, "zone": zone}, f"site {site_name}: the time zone is {zone}"
     )
@@ -206,20 +273,10 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     Each device that does not answer is named, with the reason.
     """
     with open_fleet(opts.context) as fleet:
+        sites.require_site(fleet.snapshot, site_name)
+        if is_on is not None:
+            site_changes.change(fleet, site_name, {"dns": str(is_on)})
         ledger = fleet.snapshot.documents("site/")
-        if not any(row.site == site_name for row in fleet.snapshot.nodes()):
-            raise not_found(f"site {site_name!r} has no device; see `edgectl get nodes`")
-        before = ledger.newest(SiteSettings).get(site_name)
-        if is_on is not None and is_on != (before is not None and before.dns):
-            document = SiteSettings(
-                fleet=fleet.context.fleet,
-                site=site_name,
-                version=fleet.store.next_document_version(f"site/{site_name}"),
-                issued_at=fleet.now(),
-                dns=is_on,
-                scope=fleet.local_operator.scope.name,
-            )
-            fleet.submit(document)
         settings = ledger.newest(SiteSettings).get(site_name)
         is_enabled = settings is not None and settings.dns
         timeout = DNS_CONFIRMATION_TIMEOUT if is_on else 0.0

@@ -59,9 +59,7 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...], site: str) -> No
     if nodes and site:
         raise click.UsageError("use either --on or --site")
     with open_fleet(opts.context) as fleet:
-        at_site = (
-            [each.name for each in sites.require_site(fleet.snapshot.nodes(), site)] if site else []
-        )
+        at_site = [each.name for each in sites.require_site(fleet.snapshot, site)] if site else []
         if site and not at_site:
             raise not_found(f"cannot list the volumes of site {site}: all its devices are revoked")
         listing = volumes.list_volumes(fleet, nodes or at_site, has_sizes=True)

@@ -1,6 +1,6 @@
 """What ``--site`` selects: a site's devices, and the replicas on them."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
@@ -8,25 +8,31 @@ from edge.api.deployments import Status
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents.operator_signed import ALL_SITES
 from edge.names import site_and_number
+from edge.tools.ctl.fleet.snapshot import Snapshot
 from edge.tools.ctl.output.exits import not_found
+from edge.trust.sites import removed_sites
 from edge.util.text_utils import closest_match
 
 
-def unknown_site_problem(nodes: Collection[NodeRow], site: str) -> str:
-    """Return an error message if no device, not even a revoked one, is at a site; else ""."""
-    known = sorted({each.site for each in nodes})
+def unknown_site_problem(snapshot: Snapshot, site: str) -> str:
+    """Return an error message if a site does not exist, else ""."""
+    if any(each.site == site and each.state != "revoked" for each in snapshot.nodes()):
+        return ""  # saves the requests for documents
+    known = snapshot.sites()
     if site in known:
         return ""
-    near = closest_match(site, known)
-    advice = f"did you mean {near}?" if near else "see `edgectl get nodes`"
-    return f"cannot find a device at site {site!r}; {advice}"
+    if site in removed_sites(snapshot.ledger):
+        return f"site {site} was removed; `edgectl site set {site}` creates it again"
+    near = closest_match(site, sorted(known))
+    advice = f"did you mean {near}?" if near else "see `edgectl get sites`"
+    return f"cannot find site {site!r}; {advice}"
 
 
-def require_site(nodes: Collection[NodeRow], site: str) -> list[NodeRow]:
-    """Return a site's unrevoked devices; raise if the site is unknown."""
-    if problem := unknown_site_problem(nodes, site):
+def require_site(snapshot: Snapshot, site: str) -> list[NodeRow]:
+    """Return a site's unrevoked devices, which may be none; raise if the site does not exist."""
+    if problem := unknown_site_problem(snapshot, site):
         raise not_found(problem)
-    return [each for each in nodes if each.site == site and each.state != "revoked"]
+    return [each for each in snapshot.nodes() if each.site == site and each.state != "revoked"]
 
 
 def describe_place(site: str) -> str:

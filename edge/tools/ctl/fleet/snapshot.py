@@ -29,6 +29,7 @@ from edge.tools.ctl.hub.api import HubClient
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.output.interface import Notify
 from edge.trust import Ledger, Refused
+from edge.trust.sites import existing_sites, removed_sites
 lazy from edge.placement import NodeView
 lazy from edge.tools.ctl.fleet import device_rows
 
@@ -178,6 +179,15 @@ class Snapshot:
         """Return the enrolled devices that are not revoked, by name."""
         ledger = self.documents(*DEVICE_DOCUMENT_PREFIXES)
         return {each.name: each for each in approval.list_enrolled_devices(ledger)}
+
+    def sites(self) -> set[str]:
+        """Return the names of the fleet's sites, including those without a device."""
+        self.documents(*DEVICE_DOCUMENT_PREFIXES, warn=False)
+        ledger = self.documents("record/")
+        # A device or a record counts even if this machine cannot verify its documents.
+        unverified = (e.removeprefix("record/") for e in self.rejected if e.startswith("record/"))
+        listed = {each.site for each in self.nodes() if each.site}.union(unverified)
+        return existing_sites(ledger) | (listed - removed_sites(ledger))
 
     def secrets(self, prefix: str = "") -> Ledger:
         """Return the ledger, with all devices and the secrets whose names start with ``prefix``."""

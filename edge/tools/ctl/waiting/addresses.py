@@ -52,6 +52,8 @@ def site_progress(
     network: SiteNetwork, devices: Sequence[NodeRow], fleet: Sequence[NodeRow] = ()
 ) -> Progress:
     """Return how far a site's devices have applied a version of its settings."""
+    if not devices:
+        return Progress("done")
     online = [row for row in devices if not addresses.unavailable_state(row)]
     versions = {row.name: row.held.get(network.stream, 0) for row in online}
     if any(version > network.version for version in versions.values()):
@@ -64,7 +66,7 @@ def site_progress(
         summary = f"{problem.summary}; {problem.advice}"
         return Progress("failed", summary, exit_code=ExitCode.FAILURE)
     awaited = {*behind, *status.names_in("unconfirmed", State.STARTING)}
-    if network.version and devices and not online:
+    if network.version and not online:
         obstacle = "no device that could hold it is connected"
     elif old := [row.name for row in devices if _may_hold_other_address(row, network.address)]:
         obstacle = f"{join_truncated(old)} may still hold the previous address"

@@ -1,0 +1,31 @@
+"""Which sites exist: a site has a record, a join token or a device, and was not removed."""
+
+from edge.documents import SiteRecord
+from edge.trust.ledger import Ledger
+
+
+def existing_sites(ledger: Ledger) -> set[str]:
+    """Return the names of the fleet's sites. One whose devices are all revoked still exists."""
+    tokens = {each.site for each in ledger.vouchers.values() if each.id not in ledger.closed}
+    devices = set(map(ledger.site_of, ledger.members)) - {""}
+    return (ledger.newest(SiteRecord).keys() | tokens | devices) - removed_sites(ledger)
+
+
+def removed_sites(ledger: Ledger) -> set[str]:
+    """Return the sites that were removed, and have got no device and no join token since."""
+    records = ledger.newest(SiteRecord).items()
+    removed_at = {site: record.issued_at for site, record in records if record.is_removed}
+    if not removed_at:
+        return set()
+    in_use = {ledger.site_of(each) for each in ledger.members if not ledger.is_revoked(each)}
+    for token in ledger.vouchers.values():
+        is_newer = token.issued_at > removed_at.get(token.site, token.issued_at)
+        if is_newer and token.id not in ledger.closed:
+            in_use.add(token.site)
+    return removed_at.keys() - in_use
+
+
+def signed_zone(ledger: Ledger, site: str) -> str:
+    """Return the time zone in a site's record, or ""."""
+    record = ledger.newest(SiteRecord).get(site)
+    return record.timezone if record else ""
