@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
+from edge.api.series import DEFAULT_ZONE
 from edge.documents import SiteNetwork, SiteRecord, SiteSettings
 from edge.errors import ConfigError, EdgeError
 from edge.health.rows import group_by_site
@@ -13,7 +14,7 @@ from edge.tools.ctl.apply.site_plan import PlanInput, SitePlan, WantedSettings
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet, check_hub_supports_documents
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
-from edge.trust.sites import removed_sites
+from edge.trust.sites import removed_sites, signed_zone
 from edge.util.text_utils import join_truncated
 
 SETTINGS_BY_PREFIX = frozendict(
@@ -42,10 +43,21 @@ def plan(
         inputs = replace(inputs, removed=())
     if is_reset:
         inputs = replace(inputs, lost=[e for e in inputs.lost if not e.startswith("record/")])
-    planned = site_plan.plan_sites(inputs, wanted)
+    planned = site_plan.plan_sites(inputs, _with_unsigned_zones(fleet, wanted))
     if not planned.problems:
         check_hub_supports_documents(planned.documents, fleet.hub)
     return planned
+
+
+def _with_unsigned_zones(fleet: Fleet, wanted: WantedSettings) -> WantedSettings:
+    """Give the sites that get opening hours, but have no signed zone, the zone of their totals."""
+    with_hours = (site for site, texts in wanted.items() if texts.get("opens"))
+    lacking = [
+        e for e in with_hours if not (wanted[e].get("timezone") or signed_zone(fleet.ledger, e))
+    ]
+    zones = fleet.hub.list_time_zones() if lacking else {}
+    adopted = (site for site in lacking if zones.get(site, DEFAULT_ZONE) != DEFAULT_ZONE)
+    return {**wanted, **{site: {"timezone": zones[site], **wanted[site]} for site in adopted}}
 
 
 def plan_removal(fleet: Fleet, site: str) -> SitePlan:
