@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from edge.api.nodes import ReplicaRow
-from edge.documents import Deployment, Secret
+from edge.documents import Deployment, Secret, SiteRecord
 from edge.names import deployment_of
 from edge.placement import backups
 from edge.registry import access
@@ -269,8 +269,10 @@ def _select_values(fleet: Fleet, selector: ValueSelector, *, is_waiting: bool = 
         for per in secret_values.SEPARATORS:
             if sealed.stored_values(fleet.ledger, selector.secret, per):
                 selector.require_per(per)
-    known = targets.enrolled_targets(fleet.snapshot.devices().values(), selector.per)
+    known = _known_targets(fleet, selector.per)
     names = selector.select(known)
+    if is_waiting:
+        known = targets.enrolled_targets(fleet.snapshot.devices().values(), selector.per)
     for pattern in selector.patterns:
         if "*" not in pattern and pattern not in known:
             problem = f"there is no {targets.TARGET_NOUNS[selector.per]} {pattern!r} yet"
@@ -278,11 +280,29 @@ def _select_values(fleet: Fleet, selector: ValueSelector, *, is_waiting: bool = 
             if selector.per == "site" and any(e.site == pattern for e in fleet.snapshot.nodes()):
                 problem = f"all devices of site {pattern} are revoked"
                 hint = "; a replacement gets the value"
+            elif selector.per == "site" and pattern in fleet.snapshot.sites():
+                problem = f"site {pattern} has no device yet"
+                hint = ""
             if is_waiting:
                 advice = hint or "; to set its value in advance, omit --wait and --timeout"
                 raise CommandExit(ExitCode.NOT_FOUND, f"cannot wait: {problem}{advice}")
             terminal.print_message(f"warning: {problem}{hint}")
     return names
+
+
+def _known_targets(fleet: Fleet, per: str) -> set[str]:
+    """Return the devices or sites that a pattern can match, including sites without a device.
+
+    A site that has only revoked devices counts only if it has a record. Otherwise its customer may
+    have left, and its secrets were removed.
+    """
+    enrolled = targets.enrolled_targets(fleet.snapshot.devices().values(), per)
+    if per != "site":
+        return enrolled
+    sites = fleet.snapshot.sites()
+    once_enrolled = {row.site for row in fleet.snapshot.nodes()}
+    recorded = sites.intersection(fleet.ledger.newest(SiteRecord))
+    return enrolled | recorded | (sites - once_enrolled)
 
 
 def _suggestion(word: str, known: Iterable[str]) -> str:
@@ -294,12 +314,14 @@ def _values_from_files(
     distributor: SecretDistributor, selector: ValueSelector, files: dict[str, bytes], scope: str
 ) -> list[PlainSecret]:
     fleet = distributor.holders.fleet
-    devices = distributor.holders.members.values()
     per = _current_per(fleet, selector.secret)
     if not selector.per:
-        selector = ValueSelector(selector.secret, per or targets.infer_per(files, devices), ["*"])
+        kind = per or targets.infer_per(
+            files, _known_targets(fleet, "site"), _known_targets(fleet, "node")
+        )
+        selector = ValueSelector(selector.secret, kind, ["*"])
     selector.require_per(per)
-    known = targets.enrolled_targets(devices, selector.per)
+    known = _known_targets(fleet, selector.per)
     new = new_values.next_versions(fleet, targets.select_files(selector, files, known), scope)
     values = [new_values.keep_if_unchanged(distributor, value) for value in new]
     if unchanged := len(set(values) - set(new)):

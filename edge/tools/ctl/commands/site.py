@@ -20,6 +20,7 @@ from edge.tools.ctl.apply import (
     site_plan,
 )
 from edge.tools.ctl.apply.site_keys import FAILURE_TIMEOUT_MIN
+from edge.tools.ctl.commands.site_import import import_sites
 from edge.tools.ctl.failover import initial_voters, voter_status, voters
 from edge.tools.ctl.failover.voter_status import VoterStatus
 from edge.tools.ctl.failover.voters import VoterChangeRequest
@@ -47,6 +48,9 @@ PORTS_SHOWN = 10
 @click.group()
 def site() -> None:
     """Create sites, and manage their settings and values."""
+
+
+site.add_command(import_sites)
 
 
 @site.command("set")

@@ -90,10 +90,10 @@ def describe_moved_holders(ledger: Ledger, members: Mapping[str, EnrolledDevice]
                 yield f"warning: {problem}; rotate it with `{secret_values.set_command(name)}`"
 
 
-def infer_per(names: Collection[str], devices: Collection[EnrolledDevice]) -> str:
+def infer_per(names: Collection[str], all_sites: set[str], all_nodes: set[str]) -> str:
     """Return whether files are named after sites or devices, for a secret without a ``per`` yet."""
-    sites = len(enrolled_targets(devices, "site").intersection(names))
-    nodes = len(enrolled_targets(devices, "node").intersection(names))
+    sites = len(all_sites.intersection(names))
+    nodes = len(all_nodes.intersection(names))
     if sites == nodes:
         problem = f"cannot tell whether {join_truncated(names)} are sites or devices"
         raise ConfigError(f"{problem}: see `edgectl get nodes`, and add --site '*' or --node '*'")

@@ -34,14 +34,14 @@ class TokenRequest(Struct, frozen=True, kw_only=True):
     """The terms of a new join token, and how devices get it."""
 
     site: str
-    labels: Mapping[str, str]
+    labels: Mapping[str, str] = {}
     lifetime: float
     uses: int = 1
     needs_approval: bool
-    replaces: str
-    hubs: tuple[str, ...]
-    as_command: bool
-    packages: Path | None
+    replaces: str = ""
+    hubs: tuple[str, ...] = ()
+    as_command: bool = False
+    packages: Path | None = None
     proxy: ProxySetting | None = None
 
 
@@ -53,6 +53,22 @@ def issue_token(
     The text is also written to ``file``. ``revocation`` revokes the device that the token replaces.
     It is submitted last, so that no device is revoked if the token cannot be created.
     """
+    voucher, join = sign_token(fleet, request, revocation)
+    text = joinfile.render(join)
+    if request.as_command:
+        offered = _hub_packages(fleet, request.packages)
+        text = join_command.render(text, join.hubs[0], offered, request.proxy) + "\n"
+    with join_file_output.provisional_join_file(file, text, voucher.id):
+        fleet.submit_signed_documents([voucher], [join.voucher])
+        if revocation:
+            fleet.submit(revocation)
+    return voucher, text
+
+
+def sign_token(
+    fleet: Fleet, request: TokenRequest, revocation: Revocation | None = None
+) -> tuple[Voucher, JoinFile]:
+    """Return a new join token and its join file, without submitting the token."""
     seed = secrets.token_bytes(sealing.SEED_BYTES)
     now = fleet.now()
     voucher = Voucher(
@@ -71,16 +87,7 @@ def issue_token(
     )
     signed_urls = shared_port.api_urls(fleet.trusted_keys.hubs, has_proxy=bool(request.proxy))
     hubs = tuple(map(normalise_hub_url, request.hubs)) or signed_urls
-    join = _join_file(fleet, voucher, seed, hubs, revocation or fleet.ledger.revocation)
-    text = joinfile.render(join)
-    if request.as_command:
-        offered = _hub_packages(fleet, request.packages)
-        text = join_command.render(text, join.hubs[0], offered, request.proxy) + "\n"
-    with join_file_output.provisional_join_file(file, text, voucher.id):
-        fleet.submit_signed_documents([voucher], [join.voucher])
-        if revocation:
-            fleet.submit(revocation)
-    return voucher, text
+    return voucher, _join_file(fleet, voucher, seed, hubs, revocation or fleet.ledger.revocation)
 
 
 def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, str]]:
