@@ -93,5 +93,13 @@ def describe_backups(row: ReplicaRow, now: float) -> str:
     return text
 
 
+def last_backup_time(row: ReplicaRow) -> float | None:
+    """Return when a replica was last backed up: 0 for never, and None if it has no `backup`."""
+    condition = conditions.find(row, conditions.BACKUP)
+    if condition is None:
+        return None
+    return 0 if condition.code == "none" else _parse_time(condition.values.get("since", ""))
+
+
 def _parse_time(text: str) -> int:
     return int(text) if text.isdecimal() and len(text) <= TIME_DIGITS_MAX else 0

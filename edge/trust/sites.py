@@ -1,6 +1,9 @@
 """Which sites exist: a site has a record, a join token or a device, and was not removed."""
 
+from collections.abc import Iterable
+
 from edge.documents import SiteRecord
+from edge.trust import authority
 from edge.trust.ledger import Ledger
 
 
@@ -23,6 +26,22 @@ def removed_sites(ledger: Ledger) -> set[str]:
         if is_newer and token.id not in ledger.closed:
             in_use.add(token.site)
     return removed_at.keys() - in_use
+
+
+def select_in_scope(ledger: Ledger, key: str, sites: Iterable[str]) -> set[str]:
+    """Return those of ``sites`` whose record an operator may read.
+
+    A scope with labels includes the sites of its devices. A read-only operator has no scope.
+    """
+    operator = ledger.operators.get(key)
+    if operator is None or authority.is_fleet_wide_scope(operator.scope):
+        return set(sites)
+    scope = operator.scope
+    if not scope.labels:
+        return {site for site in sites if authority.scope_covers_device(scope, site, {})}
+    devices = filter(None, map(ledger.word_on, ledger.members))
+    covered = {e.site for e in devices if authority.scope_covers_device(scope, e.site, e.labels)}
+    return covered.union(scope.sites).intersection(sites)
 
 
 def signed_zone(ledger: Ledger, site: str) -> str:

@@ -4,7 +4,6 @@ Submitting needs no login, because documents are signed; `hub.intake.writer` ver
 """
 
 from collections.abc import Iterable
-from functools import partial
 from http import HTTPStatus
 
 from msgspec import Struct
@@ -157,7 +156,12 @@ class DocumentRoutes(Struct):
         after = requests.get_query_param(request, "after")
         await self.writer.roll_back()  # or edgectl would cache a lost revision
         state = self.writer.state
-        is_visible = partial(permissions.may_read_document, request.state.restricted, state.ledger)
+        key = request.state.restricted
+        hidden = permissions.hidden_records(request.state.operator, prefix, state.ledger)
+
+        def is_visible(stream: str) -> bool:
+            return stream not in hidden and permissions.may_read_document(key, state.ledger, stream)
+
         result, following = state.cache.page(prefix, after, is_visible)
         return _bundle_response(result, {"Tutti-Next": following} if following else None)
 

@@ -2,10 +2,11 @@
 
 from enum import Enum, auto
 
-from edge.documents import RestrictedKey
+from edge.documents import RestrictedKey, SiteRecord
 from edge.documents.operator_signed import ALL_SITES
 from edge.names import deployment_of
 from edge.trust import Ledger, authority, grants
+from edge.trust.sites import select_in_scope
 
 
 class Access(Enum):
@@ -62,6 +63,14 @@ def may_read_document(key: RestrictedKey | None, ledger: Ledger, stream: str) ->
         name, _, site = name.partition("/")
         return site == ALL_SITES and _is_named_by(key, name, ledger)
     return kind in {"deployment", "control"} and _is_named_by(key, name, ledger)
+
+
+def hidden_records(operator: str, prefix: str, ledger: Ledger) -> set[str]:
+    """Return the names of the site records outside a scope, if a listing could contain any."""
+    if not "record/".startswith(prefix[: len("record/")]):
+        return set()
+    sites = ledger.newest(SiteRecord).keys()
+    return {f"record/{site}" for site in sites - select_in_scope(ledger, operator, sites)}
 
 
 def owns_deployment(operator: str, deployment: str, ledger: Ledger) -> bool:

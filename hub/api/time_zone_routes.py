@@ -9,7 +9,7 @@ from starlette.responses import Response
 from edge.api.series import SiteTimeZone, TimeZones
 from edge.errors import RequestError
 from edge.trust import authority
-from edge.trust.sites import existing_sites, signed_zone
+from edge.trust.sites import existing_sites, removed_sites, signed_zone
 from hub.api import requests
 from hub.api.openapi import Route
 from hub.api.permissions import Access
@@ -28,7 +28,8 @@ class TimeZoneRoutes(Struct, frozen=True):
     @Route("GET /v1/time-zones", Access.VIEW, "The time zone of each site", TimeZones)
     async def list_zones(self, _request: Request) -> Response:
         stored = time_zones.decode_zones(self.writer.get_db_metadata(time_zones.TIME_ZONES_DB_KEY))
-        sites = sorted(existing_sites(self.writer.state.ledger) | stored.keys())
+        ledger = self.writer.state.ledger
+        sites = sorted(existing_sites(ledger) | (stored.keys() - removed_sites(ledger)))
         return requests.as_json(TimeZones(sites={e: self.writer.series.zone(e) for e in sites}))
 
     @Route(

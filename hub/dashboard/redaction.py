@@ -9,8 +9,10 @@ from hub.dashboard.parts.event_log import is_sensor_event
 
 GUEST_QUERY_SUFFIX = "&guest"
 """Is added to a dashboard link's queries, because viewers with equal queries share a rendering."""
+OTHER_SCOPE_QUERY_SUFFIX = "&other-scope"
+"""Takes its place when an operator opens the page of a site outside their scope."""
 REDACTED_QUERY_SUFFIX = "&redacted"
-"""Follows it if the link may not show every series."""
+"""Follows them if the link may not show every series."""
 
 
 def redact_readings(snapshot: DashboardSnapshot) -> DashboardSnapshot:

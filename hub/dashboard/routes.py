@@ -33,7 +33,11 @@ from hub.dashboard.console_links import ActionCheck
 from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
 from hub.dashboard.pages.series_table import CHARTS_PATH
-from hub.dashboard.redaction import GUEST_QUERY_SUFFIX, REDACTED_QUERY_SUFFIX
+from hub.dashboard.redaction import (
+    GUEST_QUERY_SUFFIX,
+    OTHER_SCOPE_QUERY_SUFFIX,
+    REDACTED_QUERY_SUFFIX,
+)
 from hub.intake.work_queue import ChangeNotifier
 from hub.keys.links import CSV_SUFFIX, TOTALS_CSV_SUFFIX
 
@@ -138,7 +142,7 @@ class Dashboard:
 
     async def page(self, request: Request, may_act: ActionCheck | None = None) -> Response:
         """Respond with the rendered dashboard page for the request's URL."""
-        path, query = _path_and_query(request)
+        path, query = _path_and_query(request, may_act)
         page = await self._cached_page(path, query)
         if page is None:
             raise _not_found(path)
@@ -167,7 +171,7 @@ class Dashboard:
         self, request: Request, may_act: ActionCheck | None = None
     ) -> Response:
         """Stream a page's updates for as long as the browser is connected."""
-        path, query = _path_and_query(request)
+        path, query = _path_and_query(request, may_act)
         path = path.removeprefix(web.LIVE_PREFIX)
         if self._live.is_full:
             problem = "too many dashboard tabs are open; close some"
@@ -236,7 +240,7 @@ def read_query(request: Request) -> str:
     return query
 
 
-def _path_and_query(request: Request) -> tuple[str, str]:
+def _path_and_query(request: Request, may_act: ActionCheck | None = None) -> tuple[str, str]:
     """Return a request's path and query; reject cross-site and invalid requests."""
     # Not `request.url`, which a crafted Host header could alter.
     path = request.scope["path"]
@@ -245,6 +249,12 @@ def _path_and_query(request: Request) -> tuple[str, str]:
         raise _not_found(path)
     if getattr(request.state, "is_guest", False):
         query += GUEST_QUERY_SUFFIX
+    elif (
+        may_act
+        and (site := path.partition("/sites/")[2])
+        and not may_act(request.state.operator, "view-site", site)
+    ):
+        query += OTHER_SCOPE_QUERY_SUFFIX
     if "*" not in _series_filter(request):
         query += REDACTED_QUERY_SUFFIX
     return path, query

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from msgspec.structs import replace
 
 from edge.errors import StoreError
+from edge.trust.sites import select_in_scope
 from hub.api.hub_routes import ApiInfo
 from hub.api.routes import RATE_LIMIT, Api
 from hub.dashboard import certificate, console_links, redaction
@@ -78,7 +79,10 @@ class DashboardService:
             await asyncio.sleep(certificate.RELOAD_INTERVAL)
 
     def _may_act(self, key: str, action: str, target: str) -> bool:
-        return console_links.is_in_scope(key, action, target, self._writer.state.ledger)
+        ledger = self._writer.state.ledger
+        if action == "view-site":
+            return bool(select_in_scope(ledger, key, [target]))
+        return console_links.is_in_scope(key, action, target, ledger)
 
     def _set_problem(self, problem: str) -> None:
         self._writer.dashboard_problem = problem
@@ -98,7 +102,7 @@ class DashboardService:
 
 
 def _render(path: str, query: str, fleet: DashboardSnapshot, now: float) -> RenderedPage | None:
-    if redaction.GUEST_QUERY_SUFFIX not in query:
+    if not (redaction.GUEST_QUERY_SUFFIX in query or redaction.OTHER_SCOPE_QUERY_SUFFIX in query):
         fleet = replace(fleet, shows_values=True)
     if query.endswith(redaction.REDACTED_QUERY_SUFFIX):
         fleet = redaction.redact_readings(fleet)

@@ -16,6 +16,7 @@ from edge.api.nodes import ReplicaRow, VoucherRow
 from edge.health import FleetRows, Kind, Problem
 from edge.health.addresses import SiteAddress, list_addresses
 from edge.names import site_and_number
+from edge.trust.sites import existing_sites
 from hub.api import health_rows, rollout_rows
 from hub.dashboard.model import deployments, devices, failures, jobs, replicas
 from hub.dashboard.model.deployments import DeploymentSummary
@@ -54,6 +55,7 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     taken_at: float
     rollouts: rollout_rows.RolloutSnapshot
     """The full fleet and rollout state, for pages about a single device or deployment."""
+    rows: FleetRows
     extras: DashboardExtras = field(default_factory=DashboardExtras)
     known_at: float = 0.0
     """When a restarted hub will know which devices are offline; 0.0 if it already knows."""
@@ -68,6 +70,8 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     """The problems that need attention."""
     addresses: Mapping[str, SiteAddress] = field(default_factory=dict)
     """Site → the state of its floating address."""
+    sites: frozenset[str] = frozenset()
+    """The names of all sites, including those without a device."""
     deployments: tuple[DeploymentSummary, ...] = ()
     jobs: tuple[JobSummary, ...] = ()
     failures: Sequence[DeviceFailure] = ()
@@ -146,6 +150,7 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
         replicas=slots,
         problems=problems,
         addresses={each.site: each for each in list_addresses(rows)},
+        sites=frozenset(existing_sites(state.ledger)),
         deployments=deployments.summarise_deployments(view, slots.values()),
         jobs=jobs.summarise_jobs(state.ledger.deployments, slots.values()),
         failures=failed,
@@ -153,6 +158,7 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
         maintenance=state.ledger.quiet(now),
         active_relay_ports=state.active_relay_ports,
         rollouts=view,
+        rows=rows,
     )
 
 

@@ -25,6 +25,7 @@ BADGES_PER_SITE_MAX = 24
 WIDE_TILE_MIN_DEVICES = 11
 SITES_SHOWN_MAX = 300
 """Maximum number of sites on the overview page. A larger fleet shows only unhealthy sites."""
+EMPTY_SITES_SHOWN_MAX = 24
 PROBLEMS_SHOWN_MAX = 30
 TILE_STYLES: dict[Badge, tuple[str, str]] = {
     "down": ("tint-down", "down"),
@@ -73,6 +74,9 @@ class FleetPage(Struct, frozen=True, kw_only=True):
     tiles: Sequence[SiteTile]
     more_sites: int
     """Number of sites that are not shown."""
+    empty_sites: Sequence[str]
+    """The first of the matching sites that have no device."""
+    more_empty_sites: int
     rows: Sequence[DeviceSummary]
     row_count: int
     jobs: Sequence[JobSummary]
@@ -95,7 +99,9 @@ def build_page(
     if len(tiles) > SITES_SHOWN_MAX:
         drawn = [each for each in tiles if each.badge != "ok" or filters.is_filtered]
     items = attention.list_items(snapshot)
-    site_count = len({each.site for each in devices})
+    populated = {each.site for each in devices}
+    empty = sorted(each for each in snapshot.sites - populated if filters.matches(each, ""))
+    site_count = len(snapshot.sites | populated)
     all_sites = pluralise(site_count, "site")
     count_text = f"{all_sites}, {pluralise(len(devices), 'device')}"
     return FleetPage(
@@ -103,10 +109,14 @@ def build_page(
         attention=items[:PROBLEMS_SHOWN_MAX],
         more_attention=len(items[PROBLEMS_SHOWN_MAX:]),
         recoveries=recoveries.todays_recoveries(snapshot.failures, snapshot.extras.events, clock),
-        count_text=f"{len(sites)} of {all_sites}" if filters.is_filtered else count_text,
+        count_text=f"{len(sites) + len(empty)} of {all_sites}"
+        if filters.is_filtered
+        else count_text,
         facets=_facets(devices, filters),
         tiles=drawn[:SITES_SHOWN_MAX],
         more_sites=len(tiles) - len(drawn[:SITES_SHOWN_MAX]),
+        empty_sites=empty[:EMPTY_SITES_SHOWN_MAX],
+        more_empty_sites=len(empty[EMPTY_SITES_SHOWN_MAX:]),
         rows=filters.page_slice(sorted(matching, key=lambda e: WORST_FIRST.index(e.badge))),
         row_count=len(matching),
         jobs=snapshot.jobs[:PAGE_SIZE],

@@ -80,9 +80,8 @@ def _node(request: PageRequest, name: str) -> RenderedPage:
 def _site(request: PageRequest, name: str) -> RenderedPage:
     page = site.build_page(request.snapshot, name, request.filters)
     if page is None:
-        sites = {each.site for each in request.snapshot.devices.values()}
-        return _missing(request, name, sites, "sites")
-    title = _tab(request, page.tab, name)
+        return _missing(request, name, request.snapshot.sites, "sites")
+    title = _tab(request, page.tab if page.size else "no devices", name)
     request = replace(request, devices=request.snapshot.site_devices(name))
     return _in_layout(request, "site.html", "Fleet", title=title, page=page)
 

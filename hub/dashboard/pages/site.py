@@ -1,4 +1,4 @@
-"""The site page: health, mesh, last failover, failover readiness and devices."""
+"""The site page: health, settings, mesh, last failover, failover readiness and devices."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -7,6 +7,7 @@ from msgspec import Struct
 from edge.health.addresses import SiteAddress
 from edge.names import NodeName, Slot
 from edge.placement.quorum import quorum_size
+from edge.status.site_summaries import SiteSummary, summarise_sites
 from edge.util.text_utils import join_truncated, pluralise
 from edge.util.units import DAY
 from hub.api.takeover_reasons import FailoverCandidates, FailoverCheckInput
@@ -42,6 +43,8 @@ class SitePage(Struct, frozen=True, kw_only=True):
     """The data of the site page."""
 
     name: str
+    summary: SiteSummary
+    shows_record: bool
     title: str
     text: str
     address: SiteAddress | None
@@ -62,12 +65,14 @@ class SitePage(Struct, frozen=True, kw_only=True):
 
 
 def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> SitePage | None:
-    """Build a site's page, or return None if the site has no devices."""
+    """Build a site's page, or return None if there is no such site."""
     devices = snapshot.site_devices(name)
-    if not devices:
+    if not devices and name not in snapshot.sites:
         return None
+    rows = snapshot.rows
+    (summary,) = summarise_sites(rows.ledger, [name], rows.nodes, rows.replicas)
     badges = count_badges(each.badge for each in devices)
-    worst, count = next(iter(badges.items()))
+    worst, count = next(iter(badges.items()), ("inactive", 0))
     online = sum(each.state not in {"dead", "offline", "pending"} for each in devices)
     statuses = snapshot.rollouts.fleet.statuses
     is_well = not verdict.needs_attention(snapshot, site=name)
@@ -79,6 +84,8 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
     notices = attention.site_notices(snapshot, name, names, is_site_page=True)
     return SitePage(
         name=name,
+        summary=summary,
+        shows_record=snapshot.shows_values,
         title=_title(name, devices, replicas, is_well=is_well),
         text=_text(devices, replicas),
         address=snapshot.addresses.get(name),
@@ -122,6 +129,8 @@ def _title(
     *,
     is_well: bool,
 ) -> str:
+    if not devices:
+        return f"{name} has no devices."
     if all(each.state == "offline" for each in devices):
         return f"{name} is offline."
     if all(each.state == "pending" for each in devices):

@@ -1,4 +1,4 @@
-"""`edgectl describe`: shows the details of one device or deployment."""
+"""`edgectl describe`: shows the details of one site, device or deployment."""
 
 import time
 from collections.abc import Iterable, Iterator
@@ -10,21 +10,24 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Deployment, stored_copies
 from edge.model import Workload
 from edge.status import revision_diff
+from edge.status.site_summaries import SiteSummary
 from edge.tools.ctl.deploy.revisions import stopped_sites
+from edge.tools.ctl.fleet import site_listing, sites
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.options import (
     COMPLETE_NODES,
+    NAME_PARAM,
     GlobalOptions,
     deployment_argument,
     global_options,
 )
 from edge.tools.ctl.output import tables, terminal
-from edge.tools.ctl.output.exits import node_not_found
+from edge.tools.ctl.output.exits import CommandExit, ExitCode, node_not_found
 
 
 @click.group()
 def describe() -> None:
-    """Show a device or deployment in detail."""
+    """Show a site, device or deployment in detail."""
 
 
 @describe.command()
@@ -39,6 +42,50 @@ def node(opts: GlobalOptions, name: str) -> None:
         replicas = [row for row in fleet.snapshot.replicas() if row.node == name]
     data = {"node": matches[0], "replicas": [tables.replica_to_json(row) for row in replicas]}
     opts.print_result(data, _format_node(matches[0], replicas, time.time()))
+
+
+@describe.command()
+@click.argument("name", type=NAME_PARAM)
+@click.option("--csv", "is_csv", is_flag=True, help="Print CSV, which `site import` reads.")
+@global_options
+def site(opts: GlobalOptions, name: str, *, is_csv: bool) -> None:
+    """Show the settings, values, devices and replicas of site NAME."""
+    if is_csv and opts.is_json:
+        raise click.UsageError(f"use either --csv or -o {opts.output}")
+    with open_fleet(opts.context) as fleet:
+        devices = sites.require_site(fleet.snapshot, name)
+        summaries = site_listing.load_summaries(fleet, [name])
+        replicas = sites.replicas_at(fleet.snapshot.replicas(), name)
+        if fleet.snapshot.hub_info().lacks_broker:
+            terminal.print_message(
+                "warning: these states are stale: the hub cannot reach the broker"
+            )
+    if not summaries:
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"site {name} is outside your scope")
+    if is_csv:
+        terminal.write(site_listing.format_csv(summaries))
+        return
+    now = time.time()
+    sections = [_format_site(summaries[0], now)]
+    sections += [tables.format_nodes(devices, now)] if devices else []
+    sections += [tables.format_replicas(replicas, now)] if replicas else []
+    opts.print_result(summaries[0], "\n\n".join(sections))
+    if not (devices or opts.is_json):
+        terminal.print_message(f"to add a device, run `edgectl token create --site {name}`")
+
+
+def _format_site(summary: SiteSummary, now: float) -> str:
+    pairs = (
+        ("name", summary.name),
+        ("state", summary.state),
+        *summary.settings.items(),
+        ("revisions", summary.format_revisions()),
+        ("holds", summary.format_holds()),
+        ("last backup", site_listing.format_last_backup(summary, now)),
+    )
+    text = "\n".join(_pairs(*pairs, width=16))
+    values = tables.format_table(("KEY", "VALUE"), summary.values.items())
+    return f"{text}\n\n{values}" if summary.values else text
 
 
 @describe.command()
@@ -92,8 +139,8 @@ def _workload_lines(workload: Workload) -> Iterator[str]:
         yield f"  {field.path} = {field.after or 'nothing'}"
 
 
-def _pairs(*pairs: tuple[str, str]) -> Iterable[str]:
-    return (f"{key:12} {value}" for key, value in pairs if value)
+def _pairs(*pairs: tuple[str, str], width: int = 12) -> Iterable[str]:
+    return (f"{key:{width}} {value}" for key, value in pairs if value)
 
 
 def _format_approval(row: NodeRow) -> str:

@@ -1,4 +1,4 @@
-"""`edgectl get` and `ps`: list devices, deployments and replicas."""
+"""`edgectl get` and `ps`: list sites, devices, deployments and replicas."""
 
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -31,7 +31,7 @@ from edge.tools.ctl.output import tables, terminal
 from edge.util.text_utils import join_truncated, truncate
 from edge.util.units import format_size
 lazy from edge.status.running_revisions import RunningRevision, find_running
-lazy from edge.tools.ctl.fleet import device_rows, inventory
+lazy from edge.tools.ctl.fleet import device_rows, inventory, site_listing
 lazy from edge.tools.ctl.rollout import old_revisions
 
 NOTE_COLUMN_WIDTH = 48
@@ -48,7 +48,7 @@ LabelSelectors = tuple[Mapping[str, str], ...]
 
 @click.group()
 def get() -> None:
-    """List devices, deployments, images or the inventory."""
+    """List sites, devices, deployments, images or the inventory."""
 
 
 @get.command()
@@ -81,6 +81,29 @@ def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> N
             key=("name",),
         )
         listing.show(opts, view, is_watched=is_watched)
+
+
+@get.command("sites")
+@click.option("--csv", "is_csv", is_flag=True, help="Print CSV, which `site import` reads.")
+@global_options
+def list_sites(opts: GlobalOptions, *, is_csv: bool) -> None:
+    """List sites with their online devices, running revisions, holds and last backup.
+
+    LAST BACKUP is that of the workload whose backup is oldest. -o wide adds all settings and
+    values.
+    """
+    if is_csv and opts.is_json:
+        raise click.UsageError(f"use either --csv or -o {opts.output}")
+    with open_fleet(opts.context) as fleet:
+        _warn_if_stale(fleet)
+        summaries = site_listing.load_summaries(fleet)
+        _print_maintenance(fleet)
+    if is_csv:
+        terminal.write(site_listing.format_csv(summaries))
+    elif opts.is_json:
+        opts.print_json(summaries)
+    else:
+        terminal.print_data(site_listing.format_table(summaries, time.time(), is_wide=opts.is_wide))
 
 
 @get.command()

@@ -29,7 +29,7 @@ from edge.tools.ctl.hub.api import HubClient
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.output.interface import Notify
 from edge.trust import Ledger, Refused
-from edge.trust.sites import existing_sites, removed_sites
+from edge.trust.sites import existing_sites, removed_sites, select_in_scope
 lazy from edge.placement import NodeView
 lazy from edge.tools.ctl.fleet import device_rows
 
@@ -263,14 +263,19 @@ class Snapshot:
         """
         problem = f"the hub no longer has {stream}, which this machine saw earlier"
         cause = "the hub was restored from a backup, or is hiding the document"
-        kind, _, token = stream.partition("/")
+        kind, _, name = stream.partition("/")
+        if kind == "record" and not self._is_in_scope(name):
+            return ""  # the operator's scope was narrowed
         if kind != "voucher":
             return f"{problem}: {cause}"
-        if token in self.documents("revocation", warn=False).closed:
+        if name in self.documents("revocation", warn=False).closed:
             return ""
         # A join file contains its token, so the loss does not invalidate it.
-        advice = f"if no device has joined with it, run `edgectl token revoke {token}`"
+        advice = f"if no device has joined with it, run `edgectl token revoke {name}`"
         return f"{problem}: {cause}; its join file may still work; {advice}"
+
+    def _is_in_scope(self, site: str) -> bool:
+        return bool(select_in_scope(self.ledger, self._source.operator_public_key, [site]))
 
     def _fetch_restricted_keys(self) -> None:
         for data in self._source.hub.get_restricted_keys():
