@@ -1,7 +1,7 @@
 """Summarises each site for `edgectl get sites`, `describe site` and the site's page."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Literal
 
 from msgspec import Struct
@@ -21,14 +21,14 @@ class SiteSummary(Struct, frozen=True, kw_only=True):
     name: str
     state: SiteState
     """Whether the hub reaches the site; it says nothing about the health of replicas."""
-    settings: dict[str, str]
-    values: dict[str, str]
-    devices: dict[str, str]
+    settings: Mapping[str, str]
+    values: Mapping[str, str]
+    devices: Mapping[str, str]
     """Name → state, without the revoked devices."""
     online: int
-    revisions: dict[str, list[int]]
+    revisions: Mapping[str, list[int]]
     """Deployment → the revisions that run here; several during an update."""
-    holds: dict[str, int]
+    holds: Mapping[str, int]
     """Deployment → the revision on which `edgectl rollout hold` keeps this site."""
     last_backup_at: float | None
     """The oldest of its replicas' last backups; 0 if one has none yet, None if none is due."""

@@ -293,3 +293,8 @@ def test_secret_affects_placement_once_its_deployment_exists():
     bundle = bundles.DocumentBatchResult(verdicts=(accepted,))
     assert not bundle.affects_placement({"other"})
     assert bundle.affects_placement({"web"})
+
+
+def test_recovers_the_record_of_a_site(state: HubState) -> None:
+    bundles.accept_recovered_documents(state, [signed(builders.site_record(4))], "n1", NOW)
+    assert state.ledger.heads["record/home"].counter == (4,)

@@ -42,7 +42,7 @@ def plan(
     if can_reopen:
         inputs = replace(inputs, removed=())
     if is_reset:
-        inputs = replace(inputs, lost=[e for e in inputs.lost if not e.startswith("record/")])
+        inputs = replace(inputs, is_reset=True)
     planned = site_plan.plan_sites(inputs, _with_unsigned_zones(fleet, wanted))
     if not planned.problems:
         check_hub_supports_documents(planned.documents, fleet.hub)

@@ -76,6 +76,8 @@ class PlanInput(Struct, frozen=True, kw_only=True):
     scope: Scope
     now: float
     next_version: Callable[[str], int]
+    is_reset: bool = False
+    """Whether a lost record is replaced by one that has only the wanted settings."""
 
 
 def plan_sites(inputs: PlanInput, wanted: WantedSettings) -> SitePlan:
@@ -113,7 +115,8 @@ def _plan_site(inputs: PlanInput, site: str, given: Mapping[str, str]) -> SiteCh
     has_lost_network = f"network/{site}" in inputs.lost
     is_new = site not in inputs.existing
     documents: list[SiteDocument] = []
-    if is_new or changed - NETWORK_KEYS - {"dns"}:
+    is_reset = inputs.is_reset and f"record/{site}" in inputs.lost
+    if is_new or is_reset or changed - NETWORK_KEYS - {"dns"}:
         documents.append(_build_record(inputs, site, after))
     if "dns" in changed or ("dns" in given and f"site/{site}" in inputs.lost):
         documents.append(_build_services(inputs, site, after))
@@ -205,9 +208,9 @@ def _check_record(
     if not authority.is_fleet_wide_scope(inputs.scope):
         problem = "only an operator without a scope creates sites, or sets zones, hours and values"
         yield SiteProblem(site, "", problem)
-    elif record.stream in inputs.lost:
+    elif record.stream in inputs.lost and not inputs.is_reset:
         problem = "the hub has no valid copy of its record, so a change would erase the rest"
-        advice = f"see `edgectl doctor`, or set everything again with `site set {site} --reset`"
+        advice = "see `edgectl doctor`, or give all its settings and values again with --reset"
         yield SiteProblem(site, "", f"{problem}; {advice}")
     if len(record.values) > SITE_VALUES_MAX:
         problem = f"cannot have {len(record.values)} values: the limit is {SITE_VALUES_MAX}"

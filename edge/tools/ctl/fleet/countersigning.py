@@ -146,7 +146,13 @@ def _describe_settings(document: SettingsDocument) -> str:
     for name, value in asdict(document).items():
         if isinstance(value, bool):
             values.append(f"{name} {'on' if value else 'off'}")
-        elif value != "" and name not in {"fleet", "site", "version", "issued_at"}:
+        elif value not in ("", None, {}) and name not in {
+            "fleet",
+            "site",
+            "version",
+            "issued_at",
+            "changed_in",
+        }:
             values.append(f"{name} {value}")
     return f"settings of {document.stream.replace('/', ' ')}: {', '.join(values) or 'defaults'}"
 

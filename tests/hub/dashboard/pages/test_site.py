@@ -1,8 +1,9 @@
 import pytest
+from msgspec.structs import replace
 
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras
-from hub.dashboard.pages import site
+from hub.dashboard.pages import render_page, site
 from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.pages.site import SitePage
 from tests.support import builders, corner_shops
@@ -76,3 +77,12 @@ def test_unknown_site_has_no_page() -> None:
         corner_shops.healthy_fleet(1).state, DashboardExtras(), corner_shops.NOW
     )
     assert site.build_page(taken, "store-77", PageFilters()) is None
+
+
+def test_a_dashboard_link_shows_no_record() -> None:
+    shops = corner_shops.healthy_fleet(1)
+    shops.add_document(builders.site_record(site="store-1", values={"phone": "555-0100"}))
+    for_guests = snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
+    for_operators = replace(for_guests, shows_values=True)
+    assert "555-0100" in render_page("/sites/store-1", "", for_operators, shops.now).page
+    assert "555-0100" not in render_page("/sites/store-1", "", for_guests, shops.now).page
