@@ -10,6 +10,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Page, expect
 
+from edge.tools.lab import podman
 from tests.support import browser, manual_node, sites
 from tests.support.labs import Lab, wait
 
@@ -62,7 +63,10 @@ def fleet(lab_pool):
         join = lab.folder / "join.toml"
         words = ("token", "create", "--site", SITE, "--approve")
         join.write_text(lab.edgectl(*words).stdout)
-        with manual_node.manual_device(lab, "n3", NEW_DEVICE, join) as device:
+        hooks = str(podman.hooks_dir(lab.layout.machine("n3")))  # or the device is degraded
+        with manual_node.manual_device(
+            lab, "n3", NEW_DEVICE, join, EDGE_NODE_HOOKS=hooks
+        ) as device:
             device.start()
             wait(lambda: device.state_at_hub() == "pending", "the device to wait")
             yield lab
@@ -218,12 +222,7 @@ def test_wall_updates_for_a_minute_without_reloading(fleet, visitor):
     fleet.lab("boot", dead_device(fleet))
     for _ in range(60):
         expect(clock).not_to_have_text(clock.inner_text())
-    expect(page.locator("#devices h2")).to_contain_text(re.compile(r"All \d+ replicas are healthy"))
-    expect(headline).not_to_contain_text(re.compile(r"^\d+ of \d+ replicas"))
-
-    def agrees_with_status() -> bool:
-        is_ok = fleet.edgectl("status", code=None).returncode == 0
-        return page.title().startswith("healthy") == is_ok
-
-    wait(agrees_with_status, "the tab to agree with edgectl status")
+    expect(headline).to_have_text("No replicas are down.")
+    expect(page).to_have_title(re.compile("^healthy"))
+    fleet.edgectl("status")
     assert page.evaluate("window.isTheSame")
