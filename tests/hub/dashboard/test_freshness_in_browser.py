@@ -1,5 +1,7 @@
 """In Chromium, a page is "Live" only while its data is current."""
 
+import re
+
 import pytest
 from playwright.sync_api import expect
 
@@ -12,6 +14,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
 SUBJECT_PAGES = ("/sites/store-1", "/nodes/store-1-till-1", "/deployments/tills")
 FLEET_PAGES = ("/", "/series", "/charts", "/events", "/enrol")
+NOT_LIVE = re.compile(r"^not live")
 LOSS = tuple(
     Event(at=at(time), kind=kind, subject="broker", text="")
     for time, kind in (
@@ -54,23 +57,26 @@ def test_every_page_says_since_when_the_broker_is_lost(served, shops, page):
         page.goto(path)
         expect(page.locator("#notices")).to_contain_text("14:02")
         expect(page.locator("#live span")).to_have_text("Not live")
+        expect(page).to_have_title(NOT_LIVE)
         if path in SUBJECT_PAGES:
             expect(page.locator("h1")).to_contain_text("unknown")
-            assert "stale" in page.title()
     page.goto("/wall")
     expect(page.locator("#notices")).to_contain_text("14:02")
 
 
-def test_an_open_page_follows_the_loss_and_the_return_of_the_broker(served, shops, page):
-    page.goto("/sites/store-1")
+@pytest.mark.parametrize("path", ["/sites/store-1", "/charts"])
+def test_an_open_page_follows_the_loss_and_the_return_of_the_broker(served, shops, page, path):
+    page.goto(path)
     expect(page.locator("#live span")).to_have_text("Live")
     lose_broker(served, shops)
     expect(page.locator("#live span")).to_have_text("Not live")
+    expect(page).to_have_title(NOT_LIVE)
     expect(page.locator("#band")).to_be_hidden()
     shops.state.broker_problem = ""
     served.show(shops.state, NOW)
     expect(page.locator("#live span")).to_have_text("Live")
     expect(page.locator("#notices")).to_be_hidden()
+    expect(page).not_to_have_title(NOT_LIVE)
 
 
 def test_a_sites_link_stops_its_clock_while_the_broker_is_lost(served, shops, page):
