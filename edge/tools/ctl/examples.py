@@ -25,7 +25,7 @@ EXAMPLES = {
     "port-forward": {"shop/db 5432": "the same local port", "shop/web.1 8080:80": "another one"},
     "restart": {"shop/web": "each replica in turn", "shop/web.2 --recreate": "a new container"},
     "scale": {"shop/web 3": "until the next deploy"},
-    "run": {"shop/report": "on one device", "shop/report --all": "every replica"},
+    "run": {"shop/report~rome": "at one site", "shop/report --all": "every replica"},
     "rollout undo": {
         "shop": "the previous revision",
         "shop --to 4": "a particular one",

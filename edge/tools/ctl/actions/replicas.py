@@ -125,16 +125,23 @@ def _without_idle_jobs(fleet: Fleet, rows: Sequence[ReplicaRow]) -> tuple[Replic
 def restart_replicas(fleet: Fleet, rows: Sequence[ReplicaRow], *, recreate: bool) -> None:
     """Restart replicas one at a time; skip those on offline devices, and raise at the end."""
     offline = {each.name for each in fleet.snapshot.nodes() if not each.reporting}
-    skipped = [row for row in rows if row.node in offline]
-    if len(skipped) == len(rows):  # the hub may only lack their reports, so try
-        skipped = []
+    if all(row.node in offline for row in rows):  # the hub may only lack their reports, so try
+        offline.clear()
+    skipped = []
     for row in rows:
-        if row not in skipped:
-            submit_restart(fleet, row, recreate=recreate)
+        try:
+            if row.node not in offline:
+                submit_restart(fleet, row, recreate=recreate)
+        except call_client.DeviceUnreachable:  # the hub notices a power cut only after a while
+            offline.add(row.node)
+            if len(skipped) + 1 == len(rows):
+                raise
+        if row.node in offline:
+            skipped.append(row)
     if skipped:
         slots = join_truncated(row.slot for row in skipped)
         devices = join_truncated(sorted({row.node for row in skipped}))
-        problem = f"restarted all but {slots}; offline: {devices}"
+        problem = f"did not restart {slots}; offline: {devices}"
         raise CommandExit(
             ExitCode.UNREACHABLE, f"{problem}; name those replicas once they are back"
         )
@@ -190,10 +197,7 @@ def prepare_run(fleet: Fleet, job: str, node: str) -> ReplicaRow:
     on_node = [each for each in candidates if node in {"", each.node}]
     if candidates and not on_node:
         raise not_found(f"cannot find {job} on {node}; see `edgectl ps`")
-    row = targets.pick_replica(on_node, job)
-    for notice in targets.site_choice_notices(on_node, job):
-        fleet.ui.print_message(f"{notice}, as --all is not given")
-    return row
+    return targets.pick_replica(on_node, job)
 
 
 def submit_run(fleet: Fleet, run: JobRun, read_output: Callable[[DeviceStream], int]) -> None:

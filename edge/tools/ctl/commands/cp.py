@@ -115,8 +115,7 @@ def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[DeviceStr
         copy = CopyVolumeRequest(deployment=volume.deployment, volume=volume.volume, path=path)
         call = "volume-in" if is_in else "volume-out"
         return call_client.open_call(fleet, node, call, copy), f"{volume.title} on {node}"
-    pick = targets.pick_upload_target if is_in else targets.pick_replica
-    row = pick(call_client.candidate_replicas(fleet, name), name)
+    row = targets.pick_replica(call_client.candidate_replicas(fleet, name), name, is_upload=is_in)
     call = "copy-in" if is_in else "copy-out"
     body_type = bodies.CopyToContainerRequest if is_in else bodies.CopyFromContainerRequest
     body = body_type(slot=row.slot, path=path)

@@ -38,10 +38,7 @@ def execute(
     argv = command[1:] if command[:1] == ("--",) else command
     with open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(workload), calls=1)
-        candidates = call_client.candidate_replicas(fleet, workload)
-        row = targets.pick_replica(candidates, workload)
-        for notice in targets.site_choice_notices(candidates, workload):
-            fleet.ui.print_message(notice)
+        row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
         if not argv:
             _check_console(fleet, row)
             argv = (CONSOLE_PROGRAM,)

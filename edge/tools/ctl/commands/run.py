@@ -83,7 +83,8 @@ def run(  # noqa: PLR0913 - one parameter for each option
     """Run JOB now and print its output; exit with 6 if it fails.
 
     JOB is a deployment, workload or replica that has `run` in its manifest, such as nightly/backup.
-    Ctrl-C stops the output, but not the job.
+    If it runs at several sites, name a replica or use --all. Ctrl-C stops the output, but not the
+    job.
     """
     if is_all and (node or again):
         raise click.UsageError("--all runs the job everywhere: omit --on and --again")

@@ -45,6 +45,13 @@ IF_INTERRUPTED = frozendict(
 """What may go on after a lost connection, for each call that changes something on the device."""
 
 
+class DeviceUnreachable(CommandExit):
+    """A device did not answer the handshake, so it has received no command."""
+
+    def __init__(self, problem: str) -> None:
+        super().__init__(ExitCode.UNREACHABLE, problem)
+
+
 def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     """Open a remote call (exec, logs…) to a device and return its byte stream, or raise.
 
@@ -56,8 +63,16 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{key.title} {problem}; ask an operator")
     member = verify_enrolment(fleet, node)
     ephemeral = EphemeralKey(os.urandom(KEY_BYTES))
-    transport = _send_hello(fleet, node, ephemeral, *audit.summarise_call(name, arguments))
-    answer = _await_handshake(transport)
+    transport = _new_transport(fleet, node)
+    try:
+        _send_hello(fleet, transport, ephemeral, *audit.summarise_call(name, arguments))
+        answer = _await_handshake(transport)
+    except CommandExit as error:
+        transport.close_sender()
+        transport.close_receiver()
+        if error.code == ExitCode.UNREACHABLE:
+            raise DeviceUnreachable(str(error)) from error
+        raise
     device_key = handshake.verify_device_hello(transport.call, ephemeral, answer, member.keys.sign)
     command = Command(
         fleet=fleet.context.fleet,
@@ -77,27 +92,30 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
 
 def log_outcome(fleet: Fleet, node: str, action: str) -> None:
     """Add an entry about a device to the audit log, as a call that sends no command."""
-    _send_hello(fleet, node, EphemeralKey(os.urandom(KEY_BYTES)), action, "")
+    key = EphemeralKey(os.urandom(KEY_BYTES))
+    _send_hello(fleet, _new_transport(fleet, node), key, action, "")
+
+
+def _new_transport(fleet: Fleet, node: str) -> HubFrameTransport:
+    call_id = os.urandom(frames.CALL_ID_BYTES)
+    return HubFrameTransport(node, call_id, fleet.new_hub_client(), fleet.new_hub_client())
 
 
 def _send_hello(
-    fleet: Fleet, node: str, key: EphemeralKey, action: str, target: str
-) -> HubFrameTransport:
+    fleet: Fleet, transport: HubFrameTransport, key: EphemeralKey, action: str, target: str
+) -> None:
     """Send a call's first frame, with the audit record that the hub stores."""
-    call_id = os.urandom(frames.CALL_ID_BYTES)
-    transport = HubFrameTransport(node, call_id, fleet.new_hub_client(), fleet.new_hub_client())
     record = audit.AuditRecord(
         fleet=fleet.context.fleet,
         action=action,
         issued_at=fleet.now(),
         target=target,
-        node=node,
-        call=call_id.hex(),
+        node=transport.node,
+        call=transport.call.hex(),
         user=fleet.console_user,
     )
     signed = audit.sign_record(record, fleet.operator_key.signer)
     transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(key), signed)
-    return transport
 
 
 def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
@@ -128,4 +146,4 @@ def _await_handshake(transport: HubFrameTransport) -> bytes:
                 return frame.content
     problem = f"cannot connect to {transport.node}: it does not answer"
     advice = f"see `edgectl describe node {transport.node}`"
-    raise CommandExit(ExitCode.TIMED_OUT, f"{problem}; {advice}")
+    raise CommandExit(ExitCode.UNREACHABLE, f"{problem}; {advice}")

@@ -25,7 +25,7 @@ OUTPUT_TAIL_BYTES = 4096
 def find_runs(fleet: Fleet, job: str) -> list[ReplicaRun]:
     """Return a run for each replica of a job. Those that cannot start have a reason."""
     rows = call_client.candidate_replicas(fleet, job)
-    named = targets.pick_replica(rows, job)
+    named = targets.matching_workload_replicas(rows, job)[0]
     full_name = named.full_workload_name
     if job in {named.slot, names.replica_of(named.slot)}:
         raise CommandExit(ExitCode.USAGE, f"cannot use --all with one replica: name {full_name}")

@@ -1,6 +1,6 @@
 """Resolves a name to replicas: ``web``, ``web/web``, ``web/web.2`` or ``web.2``."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 
 from edge import names
 from edge.api.nodes import ReplicaRow
@@ -39,42 +39,39 @@ def matching_replicas(rows: Iterable[ReplicaRow], text: str) -> ReplicaRows:
     raise not_found(f"cannot find a replica {text!r} on any device; see `edgectl ps`")
 
 
-def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
-    """Return the replica to connect to, preferring a healthy one.
-
-    Raises if the name matches several workloads.
-    """
+def matching_workload_replicas(rows: Iterable[ReplicaRow], text: str) -> ReplicaRows:
+    """Return the replicas that a name refers to; raise unless they are of one workload."""
     matches = matching_replicas(rows, text)
     workloads = {each.full_workload_name: None for each in matches}
     if len(workloads) > 1:
         problem = f"cannot choose a workload: {text!r} matches {join_truncated(workloads)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
-    return max(matches, key=lambda each: (each.healthy, each.state == "running"))
+    return matches
 
 
-def pick_upload_target(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
-    """Return the replica to write to. Raises if the name leaves open which site or device.
+def pick_replica(rows: Iterable[ReplicaRow], text: str, *, is_upload: bool = False) -> ReplicaRow:
+    """Return the replica to connect to, preferring a healthy one.
 
-    Otherwise a failure at one site would send a file to another.
+    Raises if the name leaves the workload or the site open, because a failure at one site would
+    otherwise lead to another customer's container. An upload must not leave the device open either.
     """
     rows = tuple(rows)
-    chosen = pick_replica(rows, text)
+    placed = matching_workload_replicas(rows, text)
+    chosen = max(placed, key=lambda each: (each.healthy, each.state == "running"))
     own = (each for each in rows if each.full_workload_name == chosen.full_workload_name)
-    matches = {e.slot for e in own if any(text in name_of(e) for name_of in REPLICA_NAME_FORMS)}
-    owners = {slot if "@" in slot else names.site_and_number(slot)[0] for slot in matches}
-    if len(owners) > 1:
-        problem = f"cannot choose a replica: {text!r} matches {join_truncated(sorted(matches))}"
+    matches = [e for e in own if any(text in name_of(e) for name_of in REPLICA_NAME_FORMS)]
+    slots = sorted({each.slot for each in matches}, key=names.slot_order)
+    if len(slots) > 1 and len({_owner(each, is_upload=is_upload) for each in matches}) > 1:
+        problem = f"cannot choose a replica: {text!r} matches {join_truncated(slots)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     return chosen
 
 
-def site_choice_notices(rows: Iterable[ReplicaRow], text: str) -> Iterator[str]:
-    """Name the chosen replica if others belong to other sites, and so have other data."""
-    matches = matching_replicas(rows, text)
-    sites = {names.site_and_number(each.slot)[0] for each in matches}
-    if len(sites) > 1:
-        slot = pick_replica(matches, text).slot
-        yield f"{text} runs at {len(sites)} sites; using {slot}"
+def _owner(row: ReplicaRow, *, is_upload: bool) -> str:
+    """Return the site or device that a replica belongs to; "" for one of the whole fleet."""
+    if "@" in row.slot:
+        return row.slot if is_upload else row.site
+    return names.site_and_number(row.slot)[0]
 
 
 def matching_workloads(deployment: Deployment, target: str, note: str = "") -> list[Workload]:

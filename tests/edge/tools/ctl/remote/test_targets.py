@@ -58,17 +58,25 @@ def test_rejects_a_name_that_matches_several_workloads():
     assert caught.value.code is ExitCode.USAGE
 
 
-def test_the_choice_is_named_only_among_several_sites():
-    rows = [
-        target_row("shop/db~a", healthy=False),
-        target_row("shop/db~b"),
-        target_row("shop/db~b.2"),
-    ]
-    (notice,) = targets.site_choice_notices(rows, "shop/db")
-    assert "shop/db~b" in notice
-    assert not list(targets.site_choice_notices(rows, "shop/db~a"))
-    assert not list(targets.site_choice_notices(rows[1:], "shop/db"))
-    assert not list(targets.site_choice_notices(ROWS, "web"))
+@pytest.mark.parametrize("suffixes", [("~north", "~south"), ("@n1", "@n2")])
+@pytest.mark.parametrize("node", ["n1", ""], ids=["down", "unscheduled"])
+def test_a_call_never_goes_to_another_site_after_a_failure(suffixes, node):
+    first, second = (f"shop/till{each}" for each in suffixes)
+    rows = (
+        replace(target_row(first, node, healthy=False), site="north" if node else ""),
+        replace(target_row(second, "n2"), site="south"),
+    )
+    with pytest.raises(CommandExit) as refusal:
+        targets.pick_replica(rows, "shop")
+    assert refusal.value.code is ExitCode.USAGE
+    assert targets.pick_replica(rows, second).slot == second
+
+
+@pytest.mark.parametrize("suffixes", [("~north", "~north.2"), ("@n1", "@n2")])
+def test_a_call_goes_to_a_healthy_replica_of_the_only_site(suffixes):
+    first, second = (f"shop/till{each}" for each in suffixes)
+    rows = (target_row(first, "n1", healthy=False), target_row(second, "n2"))
+    assert targets.pick_replica(rows, "shop").slot == second
 
 
 @pytest.mark.parametrize("suffixes", [("~north", "~south"), ("@n1", "@n2")])
@@ -77,10 +85,10 @@ def test_an_upload_never_goes_to_another_site_or_device_after_a_failure(suffixes
     first, second = (f"shop/till{each}" for each in suffixes)
     rows = (target_row(first, node, healthy=False), target_row(second, "n2"))
     with pytest.raises(CommandExit) as refusal:
-        targets.pick_upload_target(rows, "shop")
+        targets.pick_replica(rows, "shop", is_upload=True)
     assert refusal.value.code is ExitCode.USAGE
-    assert targets.pick_upload_target(rows, second).slot == second
+    assert targets.pick_replica(rows, second, is_upload=True).slot == second
 
 
 def test_an_upload_to_numbered_replicas_goes_to_a_healthy_one():
-    assert targets.pick_upload_target(ROWS, "web").slot == "web/web.2"
+    assert targets.pick_replica(ROWS, "web", is_upload=True).slot == "web/web.2"
