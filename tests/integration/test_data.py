@@ -88,7 +88,7 @@ class Database:
 
     def volumes(self) -> list[dict[str, Any]]:
         """Return its rows of `edgectl volumes`."""
-        listed = json.loads(self.lab.edgectl("volumes", "-o", "json").stdout)
+        listed = self.lab.rows("volumes")
         return [each for each in listed["volumes"] if each["deployment"] == self.name]
 
 

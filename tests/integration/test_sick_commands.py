@@ -63,7 +63,7 @@ def is_ok(lab: Lab) -> bool:
 
 def find_copy(lab: Lab, deployment: str, node: str) -> str:
     """Return the ID of a device's complete copy, or ""."""
-    listing = json.loads(lab.edgectl("volumes", "--on", node, "-o", "json").stdout)
+    listing = json.loads(lab.edgectl("volumes", "--on", node, "-o", "json", code=None).stdout)
     rows = (each for each in listing["volumes"] if each["deployment"] == deployment)
     return next((e["id"] for e in rows if e["state"] == "copy" and e["age"] is not None), "")
 

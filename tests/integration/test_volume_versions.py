@@ -199,7 +199,7 @@ def test_versions_replace_an_emptied_original_and_a_lost_one(lab: Lab) -> None:
     (lab.machine(node) / "containers/volumes/tutti-lost_left/_data/f").unlink()
     lab.lab("boot", node)
     wait(lambda: "volumes promote" in lab.edgectl("ps", "lost").stdout, "advice", within=120)
-    wait(lambda: "vanished" in lab.edgectl("volumes").stdout, "the reason", within=120)
+    wait(lambda: "vanished" in lab.edgectl("volumes", code=None).stdout, "the reason", within=120)
     lab.edgectl("volumes", "promote", f"lost/left@{standby}", "--yes")
     assert (files.read(), files.node()) == (["second", "second"], node)
     point = files.find("point", "first")

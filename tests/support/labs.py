@@ -96,7 +96,9 @@ class Lab:
 
     def rows(self, *words: str) -> list[dict[str, Any]]:
         """Return what a command prints with ``-o json``."""
-        return json.loads(self.edgectl(*words, "-o", "json").stdout)
+        # Tests poll the volumes while devices boot; `unheard` then explains the exit code.
+        code = None if words == ("volumes",) else 0
+        return json.loads(self.edgectl(*words, "-o", "json", code=code).stdout)
 
     def rows_or_none(self, *words: str) -> list[dict[str, Any]]:
         """Like `rows`, but return an empty list if the command fails."""

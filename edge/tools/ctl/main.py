@@ -246,7 +246,10 @@ def _report_interrupt(error: BaseException) -> int:
     if isinstance(error.__context__, EOFError) and not sys.stdin.isatty():
         terminal.print_message(f"edgectl: {NO_TERMINAL_ERROR}")
         return ExitCode.FAILURE
-    terminal.print_message("interrupted; changes that were already submitted still take effect")
+    # A command adds a note to the interrupt if it knows what goes on. click wraps the interrupt.
+    notes = getattr(error.__cause__ or error, "__notes__", ())
+    effect = "; ".join(notes) or "changes that were already submitted still take effect"
+    terminal.print_message(f"interrupted; {effect}")
     return ExitCode.INTERRUPTED
 
 

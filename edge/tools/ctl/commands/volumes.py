@@ -63,14 +63,20 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...], site: str) -> No
         if site and not at_site:
             raise not_found(f"cannot list the volumes of site {site}: all its devices are revoked")
         listing = volumes.list_volumes(fleet, nodes or at_site, has_sizes=True)
+        asked = {*(nodes or at_site)} or volumes.accessible_devices(fleet, fleet.snapshot.nodes())
         site_by_node = {each.name: each.site for each in fleet.snapshot.nodes()}
     shown = listing if nodes else table.with_newest_backups(listing)
     text = table.format_volumes(shown, fleet.now(), site_by_node)
     if hidden := len(listing.backups) - len(shown.backups):
         text += f"\n{pluralise(hidden, 'older backup')} not shown; --on NODE lists all"
-    opts.print_result(listing, text)
+    has_failed = bool(asked) and asked <= listing.unheard.keys()
+    if opts.is_json or not has_failed:
+        opts.print_result(listing, text)
     for node, why in listing.unheard.items():
         terminal.print_message(f"the volumes of {node} are not listed: {why}")
+    if has_failed:
+        problem = "cannot list volumes: no device answered"
+        raise CommandExit(ExitCode.UNREACHABLE, f"{problem}; see `edgectl get nodes`")
 
 
 manage_volumes.add_command(accept_loss)

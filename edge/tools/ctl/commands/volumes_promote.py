@@ -215,10 +215,13 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
         _start_replicas(fleet, promotion, timeout)
         return
     _request_promotion(fleet, promotion.request, promotion.node)
+    state = f"the data on {promotion.node} has been promoted"
     try:
         _start_replicas(fleet, promotion, timeout)
+    except KeyboardInterrupt as interrupt:
+        interrupt.add_note(state)
+        raise
     except EdgeError as error:
-        state = f"the data on {promotion.node} has been promoted"
         raise CommandExit(exit_code_for(error), f"{state}, but: {error}") from error
 
 

@@ -105,8 +105,10 @@ class DeviceStream:
         """Return the stream for use in a ``with`` block."""
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         """Close the remote call, unless the device has already closed it."""
+        if isinstance(error, KeyboardInterrupt) and self.if_interrupted:
+            error.add_note(self.if_interrupted)
         self.close()
 
     @property

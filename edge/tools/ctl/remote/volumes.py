@@ -63,8 +63,7 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
         raise not_found(f"cannot find a device {join_truncated(unknown)}; see `edgectl get nodes`")
-    scope = fleet.local_operator.scope
-    own = {e.name for e in rows if authority.scope_covers_device(scope, e.site, e.labels)}
+    own = accessible_devices(fleet, rows)
     if beyond := sorted({*nodes} - own):
         problem = f"cannot query {join_truncated(beyond)}: outside your scope of permissions"
         raise CommandExit(ExitCode.NOT_ALLOWED, problem)
@@ -85,6 +84,13 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     replicas = fleet.hub.replicas()
     effective, _ = current_revision.fetch_all_running(fleet, replicas)
     return mark_left_behind(listing, rows, replicas, ledger, effective)
+
+
+def accessible_devices(fleet: Fleet, rows: Iterable[NodeRow]) -> set[str]:
+    """Return the unrevoked devices within the operator's scope."""
+    scope = fleet.local_operator.scope
+    members = (each for each in rows if each.state != "revoked")
+    return {e.name for e in members if authority.scope_covers_device(scope, e.site, e.labels)}
 
 
 def remove_files(

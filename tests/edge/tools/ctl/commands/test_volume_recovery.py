@@ -13,11 +13,13 @@ from edge.model.replication import CopyStatus, Replicate
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.hub.api import HubClient
 from edge.tools.ctl.remote import call_client, fanout
+from edge.tools.ctl.remote.stream import DeviceStream
 from edge.tools.ctl.waiting import data_report
 from tests.support import builders, scripted_site
 from tests.support.scripted_site import COPY, DB, LISTED, data_status, db
 
 pytestmark = pytest.mark.long
+OPEN_CALL = call_client.open_call
 POINT = {**LISTED, "id": "p", "reason": "update", "series": 1, "revision": 2, "age": 60}
 
 
@@ -330,3 +332,63 @@ def test_a_restart_goes_on_after_an_offline_device(empty_site):
     with patch.object(HubClient, "nodes", with_offline_device):
         assert site.run("restart shop") == 5
     assert [node for node, *_ in site.calls] == ["n2", "n3"]
+
+
+def test_a_restart_goes_on_after_a_device_that_has_just_lost_power(empty_site, monkeypatch):
+    site = empty_site
+    site.deploy(builders.workload("web", every="*"))
+    site.report("n2", "shop/web@n2")
+    monkeypatch.setattr(call_client, "HANDSHAKE_TIMEOUT", 0.1)
+
+    def open_call(fleet, node, *request):  # the real hub forwards the call, and n1 never answers
+        return (OPEN_CALL if node == "n1" else site.open_call)(fleet, node, *request)
+
+    monkeypatch.setattr(call_client, "open_call", open_call)
+    assert site.run("restart shop/web@n1") == 5
+    assert site.run("restart shop") == 5
+    assert [node for node, *_ in site.calls] == ["n2", "n3"]
+
+
+@pytest.mark.parametrize("options", ["", "--on n1", "--site home", "-o json"])
+def test_the_list_fails_only_if_no_device_answers(site, monkeypatch, options):
+    silent = {"n2", "n3"}
+
+    def open_call(fleet, node, *request):
+        if node in silent:
+            raise call_client.DeviceUnreachable(f"cannot connect to {node}")
+        return site.open_call(fleet, node, *request)
+
+    monkeypatch.setattr(call_client, "open_call", open_call)
+    assert site.run(f"volumes {options}") == 0
+    silent.add("n1")
+    assert site.run(f"volumes {options}") == 5
+    assert bool(site.out) == ("json" in options)
+
+
+@pytest.mark.parametrize(
+    ("step", "effect"),
+    [("take", "nothing was changed"), ("read_all", "may still replace"), ("", "has been promoted")],
+)
+def test_ctrl_c_says_whether_a_promotion_goes_on(site, monkeypatch, step, effect):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    class Call(scripted_site.FakeCall):
+        __exit__ = DeviceStream.__exit__
+        if_interrupted = call_client.IF_INTERRUPTED["volume-promote"]
+
+        def close(self):
+            pass
+
+    def open_call(fleet, node, name, body):
+        if name != "volume-promote":
+            return site.open_call(fleet, node, name, body)
+        call = Call(b"done")
+        setattr(call, step, interrupt)
+        return call
+
+    command = f"volumes promote shop/data --from {first_id(site)} --yes"
+    monkeypatch.setattr(call_client, "open_call", open_call)
+    site.steps += [interrupt]
+    assert site.run(command) == 130
+    assert effect in site.err.splitlines()[-1]
