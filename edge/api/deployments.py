@@ -125,6 +125,7 @@ class Revision(Struct, frozen=True, kw_only=True):
     deleted: Annotated[bool, doc("whether this revision deletes the deployment")] = False
     is_newest: bool = False
     is_rolled_back: Annotated[bool, doc("whether its rollout failed or was aborted")] = False
+    failed_sites: Annotated[tuple[str, ...], doc("the sites at which it has failed")] = ()
     workloads: Annotated[Counter, doc("number of workloads")] = 0
 
 

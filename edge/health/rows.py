@@ -95,6 +95,10 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     upgrade: UpgradeProgress = UpgradeProgress()
     left_behind: Sequence[LeftBehindVolume] = ()
     missing_secrets: Sequence[str] = ()
+    undelivered_secrets: Mapping[str, Sequence[str]] = {}
+    """Secret name → the devices that lack its newest version."""
+    unapproved_devices: Mapping[str, frozenset[str]] = {}
+    """Deployment name → the devices that are not approved to receive its secrets."""
     lapsed_operators: Sequence[str] = ()
     """The removed or expired operators whose devices need a countersignature."""
     missed_deletions: Mapping[str, Sequence[str]] = {}
@@ -121,10 +125,6 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     """How many messages the hub has rejected, by message kind and reason."""
     detached: Sequence[str] = ()
     """Volumes that were created for an image's VOLUME paths and that no replica mounts any more."""
-    undelivered_secrets: Mapping[str, Sequence[str]] = {}
-    """Secret name → the devices that lack its newest version."""
-    unapproved_devices: Mapping[str, frozenset[str]] = {}
-    """Deployment name → the devices that are not approved to receive its secrets."""
     series: Mapping[str, Sequence[SeriesRow]] = {}
     """Deployment name → all its series, if its alert rules are to be checked."""
 

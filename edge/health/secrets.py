@@ -35,7 +35,8 @@ def check_delivery(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _undelivered_secret(rows: FleetRows, name: str, devices: Sequence[str]) -> Problem:
-    subject = deployment_subject(name)
+    sites = {rows.devices[each].site for each in devices if each in rows.devices}
+    subject = deployment_subject(name, min(sites) if len(sites) == 1 else "")
     summary = f"secret {name} was not delivered to {join_truncated(devices)}"
     advice = "edgectl secret sync (if this recurs after each failover or drain, raise `takers`)"
     if rows.unverified_documents:

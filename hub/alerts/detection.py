@@ -33,7 +33,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.REDUNDANCY_LOST: 5 * MINUTE,  # a reboot takes less
     Kind.VOTER_GONE: MINUTE,  # the operator may be replacing it
     Kind.SECRET_MISSING: MINUTE,
-    Kind.SECRET_UNDELIVERED: MINUTE,
+    Kind.SECRET_UNDELIVERED: 5 * MINUTE,  # the standby that has it may be rebooting
     Kind.ROLLOUT_BLOCKED: MINUTE,
     Kind.ROLLOUT_STALLED: MINUTE,
     Kind.ROLLOUT_FAILED: MINUTE,

@@ -80,7 +80,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
     "rollout-failed": ("revisions have failed", "edgectl status"),
     "rollout-stuck": ("rollouts are stuck", "edgectl status"),
-    "secret-unsealed": ("secrets are not encrypted for any device", "edgectl secret sync"),
+    "secret-unsealed": ("secrets are missing where they are needed", "edgectl secret sync"),
     "workload-down": ("workloads have no healthy replica", "edgectl ps"),
     "replica-unhealthy": ("replicas are not healthy", "edgectl ps"),
     "job-failed": ("jobs failed in their last run", "edgectl ps"),

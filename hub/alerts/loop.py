@@ -38,7 +38,7 @@ from hub.alerts.models import Alert, AlertList, DetectedProblem
 from hub.alerts.notifications.delivery import AlertNotifier, LogFunction
 from hub.alerts.sensor_monitor import SensorMonitor
 from hub.alerts.site_alerts import SiteAlerts
-from hub.api import health_rows, rollout_rows
+from hub.api import health_rows, rollout_rows, secret_delivery
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from hub.store.records import WriteBatch
@@ -51,6 +51,8 @@ CLOCK_OFFSET_METRIC = "clock_offset_s"
 """The device metric for how far the hub's clock is ahead of the device's."""
 EVALUATION_INTERVAL = 10.0
 """Seconds between evaluations of the alert rules, so that an outage shows within a minute."""
+RECIPIENTS_INTERVAL = 60.0
+"""Seconds between two choices of the secrets' recipients, which run the scheduler."""
 STARTUP_GRACE = 120.0
 """Seconds after a hub or broker start without most alert rules, so that devices can reconnect.
 
@@ -100,6 +102,7 @@ class AlertEvaluator(Struct, kw_only=True):
     published: AlertList = field(default_factory=AlertList)
     """The alerts that were last published to API and MQTT clients."""
     has_unsaved_changes: bool = False
+    recipients_chosen_at: float = 0.0
 
     def load_stored_alerts(self) -> None:
         """Load the stored alerts; start with none if they are corrupt."""
@@ -217,6 +220,9 @@ class AlertEvaluator(Struct, kw_only=True):
         """Add what only the running hub knows to the rows of its state."""
         writer = self.writer
         snapshot = rollout_rows.take_rollout_snapshot(writer.state, now)
+        if abs(now - self.recipients_chosen_at) >= RECIPIENTS_INTERVAL:
+            writer.state.secret_recipients = secret_delivery.choose_all_recipients(snapshot.fleet)
+            self.recipients_chosen_at = now
         names: Iterable[str] = snapshot.fleet.statuses
         reconnects = {name: writer.reconnect_counts_by_device.get(name, 0) for name in names}
         self.reconnects = inputs.update_counters(self.reconnects, reconnects, now)

@@ -43,6 +43,7 @@ SUMMARIES: Mapping[AlertKind, str] = {
     "device-cloned": "has a key that another machine uses too",
     "device-degraded": "reports a fault",
     "clock-wrong": "has a wrong clock",
+    "secret-unsealed": "lacks a secret on a device",
     "rollout-failed": "has failed after an update",
     "workload-down": "has no healthy replica",
     "replica-unhealthy": "is not healthy",

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from edge.health import FleetRows, secrets
 from edge.names import deployment_of
 from edge.trust import succession
-from hub.api import rollout_rows, rows
+from hub.api import rollout_rows, rows, secret_delivery
 from hub.api.rollout_rows import RolloutSnapshot
 from hub.fleet.devices import DeviceStatus
 from hub.store.state import HubState
@@ -22,6 +22,7 @@ def collect_rows(state: HubState, now: float, snapshot: RolloutSnapshot | None =
     incomplete.update(each.deployment for each in view.placement.unmatched)
     approved = (e for e in view.statuses.values() if e.is_approved and not e.is_revoked)
     reported = ((each.name, _versions(each)) for each in approved if each.latest)
+    undelivered = secret_delivery.find_undelivered(view, state.secret_recipients)
     return FleetRows(
         now=now,
         ledger=ledger,
@@ -36,7 +37,9 @@ def collect_rows(state: HubState, now: float, snapshot: RolloutSnapshot | None =
         upgrading={name for name, permit in upgrade.permits.items() if permit.granted_at},
         next_to_reboot=upgrade.rebooting,
         left_behind=view.left_behind,
-        missing_secrets=sorted(secrets.used_secrets(ledger) - ledger.secrets.keys()),
+        missing_secrets=sorted({*secrets.used_secrets(ledger), *undelivered} - {*ledger.secrets}),
+        undelivered_secrets={name: e for name, e in undelivered.items() if name in ledger.secrets},
+        unapproved_devices=secret_delivery.find_unapproved(view, undelivered),
         lapsed_operators=sorted(succession.lapsed_documents(ledger, now)),
         missed_deletions=succession.missed_deletions(ledger, reported, now),
         lapsed_rollbacks=dict(_lapsed_rollbacks(state, now)),

@@ -139,6 +139,7 @@ def list_deployment_revisions(history: RevisionHistory, name: str) -> tuple[Revi
     """Return a deployment's stored revisions, oldest first."""
     documents = [document.document for document in history.revisions(name)]
     newest = max((document.version for document in documents), default=0)
+    failures = sorted(each[1:] for each in history.site_failures if each[0] == name)
     return tuple(
         Revision(
             version=document.version,
@@ -146,6 +147,7 @@ def list_deployment_revisions(history: RevisionHistory, name: str) -> tuple[Revi
             deleted=not isinstance(document, Deployment),
             is_newest=document.version == newest,
             is_rolled_back=(name, document.version) in history.rolled_back,
+            failed_sites=tuple(site for number, site in failures if number == document.version),
             workloads=len(document.workloads) if isinstance(document, Deployment) else 0,
         )
         for document in documents

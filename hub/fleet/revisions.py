@@ -20,6 +20,8 @@ TEMPORARY_HISTORY_LIMIT = 2
 """Revisions from `deploy --watch` that are kept in addition."""
 RevisionSet = frozenset[tuple[str, int]]
 """Pairs of a deployment's name and a revision number."""
+SiteFailures = frozenset[tuple[str, int, str]]
+"""Triples of a deployment's name, a revision number, and a site at which that revision failed."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,6 +56,7 @@ class RevisionHistory:
     """
     rolled_back: RevisionSet = frozenset()
     """The revisions whose rollout failed or was aborted (`hub.rollouts.outcomes`)."""
+    site_failures: SiteFailures = frozenset()
     fleet_orders: dict[str, SiteStop] = field(default_factory=dict)
     """Deployment name → its order for all sites, whose replica counts `deployment` applies."""
 

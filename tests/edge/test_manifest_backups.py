@@ -9,11 +9,11 @@ from edge.model import Serve
 from edge.placement import Ask, Load, NodeView, backups
 from edge.restarts import secret_rotation
 from edge.rollout import replacement
-from edge.secrets import secret_values
+from edge.secrets import recipient_choice, secret_values
 from edge.services import policy
 from edge.tools.ctl.apply import export, pins
 from edge.tools.ctl.deploy.revisions import outdated_sites
-from edge.tools.ctl.secrets import login_recipients, recipients
+from edge.tools.ctl.secrets import login_recipients
 from tests.edge.manifest_snippets import ADDRESS, VOLUME, parse, resolve, workload_text
 from tests.support import builders as a
 
@@ -57,8 +57,8 @@ def test_adding_a_backup_changes_nothing_in_the_workloads_container():
 
 def test_backup_secrets_are_delivered_but_not_rotated_into_the_workload():
     shop = resolve(parse(keys=f'{VOLUME}\nsecrets.own = "$OWN"'))
-    candidates = recipients.RecipientCandidates(nodes=(N1,), current={})
-    assert recipients.choose_recipients(shop, "password", candidates) == ("n1",)
+    candidates = recipient_choice.RecipientCandidates(nodes=(N1,), current={})
+    assert recipient_choice.choose_recipients(shop, "password", candidates) == ("n1",)
     rotated = secret_rotation.services_with_secrets(shop).values()
     assert secret_values.needed_values("shop", rotated, "s1", "n1") == {"shop/own"}
 

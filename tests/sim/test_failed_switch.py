@@ -176,3 +176,17 @@ def test_rollback_ends_although_a_site_stays_behind_its_target(world) -> None:
     assert running == {"shop/store~a", "shop/front~a", "shop/db~b", "shop/front~b"}
     assert run(world, "rollout hold shop --site b") == ExitCode.OK
     assert run(world, "rollout hold shop --site b --off") == ExitCode.ROLLOUT_FAILED
+
+
+@sites(a=2, b=2)
+@pytest.mark.parametrize("first", ["db", "store"], ids=["switch", "update"])
+def test_undo_warns_of_a_revision_that_has_failed_at_a_site(world, first) -> None:
+    assert deploy_per_site(world, first, 1) == ExitCode.OK
+    assert deploy_per_site(world, "store", 2, "crash") != ExitCode.OK
+    run(world.run_for(30), "rollout resume shop")
+    assert deploy_per_site(world.run_for(30), "store", 3) == ExitCode.OK
+
+    run(world, "rollout undo shop --yes --timeout 1s")
+    assert "revision 2 of shop has failed at b" in commands.warnings(world)
+    run(world, "rollout undo shop --to 1 --yes --timeout 1s")
+    assert "failed at" not in commands.warnings(world)

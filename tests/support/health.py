@@ -13,7 +13,7 @@ from edge.tools.ctl.diagnostics import LocalState
 from edge.tools.ctl.output.findings import Finding
 from hub.alerts import detection
 from hub.alerts.models import DetectedProblem
-from hub.api import health_rows, rollout_rows, rows
+from hub.api import health_rows, rollout_rows, rows, secret_delivery
 from hub.dashboard.model import snapshot
 from hub.dashboard.parts import attention
 from hub.fleet.devices import DevicePresence
@@ -46,6 +46,7 @@ def hub(*documents: bytes, **changes: Any) -> HubState:
     decided = decision.compute_scheduling_decision(state, NOW)
     documents_signed = [decision.sign_document(each, HUB) for each in decided.documents_to_sign]
     decision.apply_scheduling_decision(state, decided, documents_signed)
+    state.secret_recipients = secret_delivery.choose_all_recipients(state.view(NOW))
     return state
 
 

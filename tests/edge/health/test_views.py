@@ -1,5 +1,7 @@
 """`status`, `doctor`, the alerts and the dashboard agree about each state of a fleet."""
 
+import ast
+import inspect
 import re
 from typing import get_args
 
@@ -8,6 +10,7 @@ import pytest
 
 from edge import health
 from edge.api.alerts import AlertKind, Alerts
+from edge.api.hub import Event, HubRow
 from edge.api.nodes import ReplicaRow
 from edge.documents import schemas
 from edge.documents.upgrades import UpgradeStatus
@@ -18,9 +21,10 @@ from edge.model.replication import Replicate
 from edge.model.sickness import Cause
 from edge.services.floating_address import AddressStatus, encode_status
 from edge.tools.ctl import diagnostics
+from edge.tools.ctl import health_rows as edgectl_rows
 from edge.tools.ctl.fleet import overview
 from edge.upgrades import releases
-from hub.alerts import lifecycle
+from hub.alerts import lifecycle, loop
 from hub.api import health_rows
 from hub.dashboard.model import snapshot
 from hub.dashboard.pages import router, site_link
@@ -151,6 +155,12 @@ def one_of_two(**status):
     return state
 
 
+def without_secret_at_n2():
+    deployment = builders.deployment(workloads=(builders.workload(secrets={"a": "/a"}),))
+    documents = (builders.node(N1), builders.node(N2), deployment, builders.secret("web/a", N1))
+    return hub(*map(signed, documents), replicas=(builders.status("web/web.1"),))
+
+
 def backups(**status):
     return BackupHub().runs(**status).state
 
@@ -179,6 +189,7 @@ STATES = {
         "error",
         "secret-unsealed",
     ),
+    "standby without a secret": (without_secret_at_n2, "error", "secret-unsealed"),
     "no voters": (lambda: hub_with_workload({}, failover="strict"), "error", "voter-lost"),
     "revoked voter": (lambda: revoked_voter(failover="strict"), "warning", "voter-lost"),
     "unused revoked voter": (revoked_voter, "notice", ""),
@@ -219,7 +230,7 @@ STATES = {
     "paused by a failure": (troubled_fleets.paused_by_failure, "warning", "rollout-stuck"),
     "downloading": (troubled_fleets.downloading, "error", "replica-unhealthy"),
     "revision fails": (troubled_fleets.failing, "error", "workload-down"),
-    "unapproved device": (troubled_fleets.unapproved, "error", "work-unplaced"),
+    "unapproved device": (troubled_fleets.unapproved, "error", "secret-unsealed work-unplaced"),
     "fork": (troubled_fleets.forked, "error", "data-left-behind"),
     "rollout paused": (paused, "warning", ""),
     "switch waits for a device": (lambda: switching("offline"), "warning", "rollout-stuck"),
@@ -457,6 +468,35 @@ def test_each_error_of_doctor_reaches_the_receivers(build):
             if problem.kind.alert == "replica-unhealthy":
                 expected |= {"workload-down", "job-failed", "job-missed"}
             assert raised & expected, problem
+
+
+def collected_fields(*modules):
+    """Return the fields of `FleetRows` that these modules pass as keyword arguments."""
+    nodes = (node for each in modules for node in ast.walk(ast.parse(inspect.getsource(each))))
+    keywords = {node.arg for node in nodes if isinstance(node, ast.keyword)}
+    return keywords.intersection(health.FleetRows.__struct_fields__)
+
+
+WORST_INPUT_OF_EDGECTL = {
+    "clock_lead": 3600.0,
+    "hub_revisions": {"web": 9, "other": 1},
+    "unverified_documents": {"voters/home", "deployment/web"},
+    "hubs": (HubRow(address="10.0.0.2", role="silent"),),
+    "are_hub_keys_backed_up": False,
+    "events": (Event(at=NOW, kind="refused", subject="report", text="", cause="bad-signature"),),
+    "rejections": {"report: bad-signature": 1000},
+    "detached": ("web/image-data@n1",),
+    "series": {"web": ()},
+}
+
+
+def test_what_only_edgectl_collects_causes_no_error():
+    """The hub raises the alerts, so it must collect the input of each error itself."""
+    hub_fields = collected_fields(health_rows, loop)
+    assert collected_fields(edgectl_rows) - hub_fields == WORST_INPUT_OF_EDGECTL.keys()
+    problems = health.find_problems(api_rows(hub_with_workload({}), **WORST_INPUT_OF_EDGECTL))
+    assert problems
+    assert not [each for each in problems if each.severity == "error"]
 
 
 def test_the_alert_about_a_copied_key_replaces_flapping():

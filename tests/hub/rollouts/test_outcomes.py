@@ -1,8 +1,11 @@
 """A revision stays marked as rolled back after later deploys."""
 
+from msgspec.structs import replace
+
+from hub.rollouts import outcomes
 from tests.support import builders, offline_hub, rollout_hub
 from tests.support.operators import operator
-from tests.support.rollout_hub import N1, page, version
+from tests.support.rollout_hub import CHANGED, LIMITS, N1, Hub, page, version
 
 
 def test_dashboard_tells_a_failed_revision_from_a_replaced_one():
@@ -25,3 +28,17 @@ async def test_mark_survives_a_restart(tmp_path):
     async with offline_hub.open_writer(tmp_path) as writer:
         rows = (await (await operator(writer)).get("/v1/deployments/web/revisions")).json
     assert [row["version"] for row in rows if row.get("is_rolled_back")] == [2]
+
+
+def test_sites_of_a_failure_are_stored_beyond_later_deploys():
+    hub = Hub()
+    hub.take(version(2, fallback=1, rollout=replace(LIMITS, on_failure="pause"), workloads=CHANGED))
+    hub.decide()
+    hub.fail(2, N1)
+    hub.decide()
+    hub.take(version(3, fallback=1))
+    hub.decide()
+    failures = hub.state.cache.history.site_failures
+    assert failures == {("web", 2, "home")}
+    (text,) = outcomes.encode_site_failures(failures).values()
+    assert outcomes.decode_site_failures(text) == failures

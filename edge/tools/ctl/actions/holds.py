@@ -15,7 +15,7 @@ from edge.rollout.replacement import can_keep_container
 from edge.rollout.waves import wave_of
 from edge.tools.ctl.actions import hold_data
 from edge.tools.ctl.deploy.planning import site_stops
-from edge.tools.ctl.deploy.revisions import overrides, stopped_sites, wave_resolution
+from edge.tools.ctl.deploy.revisions import overrides, stopped_sites, undo, wave_resolution
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import not_found
@@ -182,7 +182,9 @@ def _check_revision(fleet: Fleet, newest: Deployment, order: SiteStop, problem: 
         revision = old_revisions.fetch_revision(fleet, newest, number, rows)
     if not any(matches_site(each.sites, order.site) for each in revision.workloads):
         raise ConfigError(f"{problem}: `sites` leaves the site out of revision {number}")
-    return [f"revision {number} of {newest.name} was rolled back"] if row.is_rolled_back else []
+    if row.is_rolled_back or order.site in row.failed_sites:
+        return [f"revision {number} of {newest.name} {undo.describe_failure(row)}"]
+    return []
 
 
 def _canary_warnings(

@@ -108,8 +108,8 @@ def prepare_undo(
     else:
         old = load(newest, undo.revision_to_restore(newest, rows, to))
     number = old.version
-    if any(row.version == number and row.is_rolled_back for row in rows):
-        fleet.ui.print_message(f"warning: revision {number} of {name} was rolled back before")
+    if failure := next((undo.describe_failure(e) for e in rows if e.version == number), ""):
+        fleet.ui.print_message(f"warning: revision {number} of {name} {failure}")
     elif to is None and (reverted := undo.find_reverted_change(newest, rows, load)):
         problem = f"revision {newest.version} of {name} has already undone revision {reverted[1]}"
         fleet.ui.print_message(f"warning: {problem}; this undo deploys that revision again")

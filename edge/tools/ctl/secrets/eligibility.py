@@ -13,12 +13,12 @@ from msgspec.structs import replace
 from edge import trust
 from edge.documents import Deployment
 from edge.secrets import secret_values
+from edge.secrets.recipient_choice import RecipientCandidates, choose_recipients
 from edge.tools.ctl.fleet import approval, device_rows
 from edge.tools.ctl.fleet.approval import EnrolledDevice
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.fleet.snapshot import FleetStatus
 from edge.tools.ctl.secrets import recipients
-from edge.tools.ctl.secrets.recipients import RecipientCandidates
 from edge.trust import authority
 
 REASON_UNAPPROVED = "it is not approved"
@@ -158,7 +158,7 @@ class SecretEligibility(Struct, kw_only=True):
         """
         allowed = self._allowed(deployment.scope)
         nodes = tuple(replace(e, reporting=True) for e in self.placement.nodes if e.name in allowed)
-        ideal = recipients.choose_recipients(deployment, name, replace(self.placement, nodes=nodes))
+        ideal = choose_recipients(deployment, name, replace(self.placement, nodes=nodes))
         chosen = {device.name for device in self.devices_receiving_secret(deployment, name)}
         return set[str](ideal) - chosen if len(ideal) > len(chosen) else set()
 
@@ -174,7 +174,7 @@ class SecretEligibility(Struct, kw_only=True):
         inputs = (deployment, candidates, self.rows)
         if name in self._choices and self._choices[name][0] == inputs:
             return self._choices[name][1]
-        chosen: set[str] = {*recipients.choose_recipients(deployment, name, candidates)}
+        chosen: set[str] = {*choose_recipients(deployment, name, candidates)}
         chosen |= names & self._consumers(deployment, name)
         devices = tuple(self.members[node] for node in sorted(chosen))
         self._choices[name] = (inputs, devices)

@@ -48,6 +48,13 @@ def revision_to_restore(newest: Deployment, rows: Iterable[Revision], requested:
     return requested
 
 
+def describe_failure(row: Revision) -> str:
+    """Return how a revision has failed before, to follow its name; "" if it has not."""
+    if row.is_rolled_back:
+        return "was rolled back before"
+    return f"has failed at {join_truncated(row.failed_sites)} before" if row.failed_sites else ""
+
+
 def previous_content(
     newest: Deployment, rows: Sequence[Revision], load: AncestorLoader
 ) -> Deployment:

@@ -5,8 +5,9 @@ from hypothesis import strategies as st
 
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import Held
+from edge.secrets import recipient_choice
+from edge.secrets.recipient_choice import RecipientCandidates
 from edge.tools.ctl.secrets import recipients
-from edge.tools.ctl.secrets.recipients import RecipientCandidates
 from tests.support import builders as a
 from tests.support.deploy_plans import large_device
 
@@ -19,7 +20,7 @@ def deployment(**changes):
 
 def chosen(asked, *nodes, current=None):
     """Return the recipients of the token."""
-    return recipients.choose_recipients(
+    return recipient_choice.choose_recipients(
         asked, "token", RecipientCandidates(nodes=nodes, current=current or {})
     )
 

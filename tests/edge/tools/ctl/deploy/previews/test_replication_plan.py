@@ -7,11 +7,11 @@ from edge import placement
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import CopyStatus, DataStatus, Replicate
 from edge.placement import NodeView
+from edge.secrets import recipient_choice
 from edge.tools.ctl.deploy.previews import data_warnings, plan, replication_plan
 from edge.tools.ctl.deploy.previews.impact import ImpactInput
 from edge.tools.ctl.deploy.revisions import overrides
 from edge.tools.ctl.failover import prediction
-from edge.tools.ctl.secrets import recipients
 from tests.support import builders
 from tests.support.stateful import Fleet, backup, database
 
@@ -144,8 +144,8 @@ def test_joining_the_fleet_is_no_approval():
 def secret_holders(workloads, nodes):
     deployment = builders.deployment("notes", workloads=workloads)
     current = placement.held([deployment], {DB: "n1"})
-    candidates = recipients.RecipientCandidates(nodes=nodes, current=current)
-    return recipients.choose_recipients(deployment, "pw", candidates)
+    candidates = recipient_choice.RecipientCandidates(nodes=nodes, current=current)
+    return recipient_choice.choose_recipients(deployment, "pw", candidates)
 
 
 def test_secrets_go_to_standbys_at_the_same_site():
