@@ -5,7 +5,7 @@ them, because it keeps running when a hung disk blocks the event loop. It gossip
 which each neighbour builds the same `Verdict`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from math import inf
 
 from msgspec import Struct, field
@@ -22,6 +22,8 @@ SICK_AFTER = 30.0
 """Seconds for which a symptom must last. A slow SD card stalls for several seconds in a pull."""
 PODMAN_DOUBTED_AFTER = 10.0
 """Seconds without a requested listing after which nothing should rely on Podman."""
+DISK_DOUBTED_AFTER = 3.0
+"""Seconds after which an unfinished probe of the disk may explain why a replica fails."""
 RECOVERY_MIN, RECOVERY_MAX = 300.0, 3600.0
 """Seconds for which a device is recovering after a sickness. Each relapse doubles the time."""
 YIELD_PERIOD = 30.0
@@ -113,6 +115,22 @@ class Symptom(Struct, frozen=True):
     detail: str = ""
 
 
+def _is_fault(cause: Cause, symptom: Symptom, now: float) -> bool:
+    """Return whether a symptom can make replicas fail. A check that has just begun cannot."""
+    limit = DISK_DOUBTED_AFTER if cause == Cause.HUNG_DISK else PODMAN_DOUBTED_AFTER
+    is_stall = now >= symptom.since + limit
+    return cause != Cause.TUNNELS and (bool(symptom.detail) or is_stall)
+
+
+class DeviceChecks(Struct, frozen=True, kw_only=True):
+    """What the checks of the disk and of Podman have shown; times are seconds since boot."""
+
+    passed_at: float
+    """Both have passed a check that began at this time or later."""
+    faulty_at: float
+    """When one of them last had an error, or was stalled."""
+
+
 class SicknessMonitor(Struct, kw_only=True):
     """Collects this device's symptoms, and decides from them whether it is sick."""
 
@@ -124,6 +142,11 @@ class SicknessMonitor(Struct, kw_only=True):
     """Whether the disk with the volumes has failed its last probe, so that reads may be wrong."""
     is_store_full: bool = False
     """Whether that disk lacks blocks or inodes for a user other than root. This is no sickness."""
+    request_disk_check: Callable[[], None] | None = None
+    """Makes the disk's prober write at once; None until that prober exists."""
+    disk_passed_at: float = -inf
+    """When the last probe began that wrote to the disks, and passed."""
+    _faulty_at: float = -inf
     _symptoms: dict[Cause, Symptom] = field(default_factory=dict)
     _state: tuple[str, str] = ("", "")
     """The cause or `RECOVERING`, and the symptom's detail. Other threads read both at once."""
@@ -173,6 +196,11 @@ class SicknessMonitor(Struct, kw_only=True):
         """
         return any(each.kind in TUNNEL_PROBLEMS for each in self.problems.current())
 
+    def checks(self, listed_at: float) -> DeviceChecks:
+        """Return the results of the checks, given when Podman's last container list began."""
+        disk_passed_at = self.disk_passed_at if self.request_disk_check else inf
+        return DeviceChecks(passed_at=min(listed_at, disk_passed_at), faulty_at=self._faulty_at)
+
     def note(self, cause: Cause, since: float, detail: str = "") -> None:
         """Record a symptom. One that is already known keeps its start, and its first detail."""
         known = self._symptoms.get(cause, Symptom(since))
@@ -203,6 +231,8 @@ class SicknessMonitor(Struct, kw_only=True):
         if not (self._symptoms or before[0] or now > self.loop_ran_at + LOOP_IDLE_MAX):
             return False  # an idle device does this all the time
         symptoms = self._current_symptoms(view, now)
+        if any(_is_fault(cause, each, now) for cause, each in symptoms.items()):
+            self._faulty_at = now
         began_by = now - max(SICK_AFTER, failure_timeout)
         lasting = {
             cause

@@ -116,7 +116,7 @@ class DiskMonitor:
         try:
             await self._check_periodically(agent, wake, clock)
         finally:
-            prober.stopped.set()
+            prober.stop()
 
     def _folders(self) -> list[Path]:
         return [each.reserve.parent for each in self._disks]

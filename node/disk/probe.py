@@ -39,23 +39,32 @@ class DiskProber(Struct, kw_only=True):
     folders: Callable[[], Sequence[Path]]
     """Returns the state folder, and then Podman's store if that is on another file system."""
     clock: Callable[[], float]
-    stopped: Event = field(default_factory=Event)
+    _requested: Event = field(default_factory=Event)
+    _is_stopped: bool = False
     _writable: set[Path] = field(default_factory=set)
     _passed_at: float = inf
     _write_at: float = 0.0
 
     def run(self) -> None:
-        """Probe until `stopped` is set. The probes are aligned with the daemon's other timers."""
-        self.probe()
-        while not self.stopped.wait(PROBE_INTERVAL - self.clock() % PROBE_INTERVAL):
-            self.probe()
+        """Probe until `stop` is called. The probes are aligned with the daemon's other timers."""
+        self.monitor.request_disk_check = self._requested.set
+        while not self._is_stopped:
+            is_requested = self._requested.is_set()
+            if is_requested:
+                self._requested.clear()
+            self.probe(must_write=is_requested)
+            self._requested.wait(PROBE_INTERVAL - self.clock() % PROBE_INTERVAL)
 
-    def probe(self) -> None:
+    def stop(self) -> None:
+        self._is_stopped = True
+        self._requested.set()
+
+    def probe(self, *, must_write: bool = False) -> None:
         """Probe each disk once, and note the symptoms."""
         now = self.clock()
         folders = self.folders()
         self._writable.add(folders[0])
-        is_write_due = now >= self._write_at
+        is_write_due = must_write or now >= self._write_at
         self.monitor.note(Cause.HUNG_DISK, now)
         faults = {each: cause for each in folders if (cause := self._probe(each, is_write_due))}
         self.monitor.clear(Cause.HUNG_DISK)
@@ -71,6 +80,7 @@ class DiskProber(Struct, kw_only=True):
             return
         self._passed_at = now
         if is_write_due:
+            self.monitor.disk_passed_at = now
             self._write_at = now + WRITE_INTERVAL
 
     def _probe(self, folder: Path, is_write_due: bool) -> Cause | None:

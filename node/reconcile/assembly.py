@@ -134,6 +134,7 @@ def _build_core(deps: ReconcilerDependencies, storage: StorageLimiter) -> Reconc
         set_storage_limits=storage.set_limits,
         resync_every=deps.settings.resync_every,
         request_replan=deps.wakeup.request_replan,
+        request_listing=deps.wakeup.request_container_refresh,
         request_report=deps.report_due.set,
     )
 

@@ -162,3 +162,21 @@ def test_revision_is_not_blamed_for_a_disk_that_has_failed_its_probe(world, outa
     sickness.end("read-only")
     assert phase(world.run_for(120)) == "done"
     assert builds(world) == {"a": "2"}
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True, ids=[""])
+@pytest.mark.parametrize("begins_after", [6, 9, 12])
+@pytest.mark.parametrize("outage", [15, 100])
+@pytest.mark.parametrize("kind", ["read-only", "hung-disk"])
+def test_revision_is_not_blamed_for_a_disk_that_has_just_broken(world, kind, outage, begins_after):
+    """Its health check fails sooner than the disk's next probe is due."""
+    stateful = {"volumes": ["data:/data"], "health": {"http": "http://:80/", "every": "1s"}}
+    rollout = {"healthy_for": "30s", "progress_deadline": "5m"}
+    assert deploy(world, {"db": app(1) | stateful}, rollout=rollout) == ExitCode.OK
+    begin_rollout(world, {"db": app(2) | stateful}, rollout)
+    sickness = world.run_for(begins_after).nodes["n1"].sickness
+    sickness.begin(kind)
+    world.run_for(outage)
+    sickness.end(kind)
+    assert phase(world.run_for(120)) == "done"
+    assert builds(world) == {"a": "2"}

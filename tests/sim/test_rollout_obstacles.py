@@ -47,7 +47,8 @@ def test_replica_that_fails_on_both_revisions_pauses_nothing(world, is_canary, r
     assert deploy(world, {"web": web}, rollout=rollout) == ExitCode.OK
     device = next(e for e in world.nodes.values() if (e is canary_of(world)) == is_canary)
     device.containers.find_fault = lambda _: "unhealthy"
-    assert deploy(world.run_for(20), {"web": web | NEW}, rollout=rollout) == ExitCode.OK
+    outcome = deploy(world.run_for(20), {"web": web | NEW}, rollout=rollout)
+    assert outcome == ExitCode.ROLLOUT_FAILED  # that replica still fails
     assert [row.revision for row in replicas() if row.node != device.name] == [2, 2]
 
 

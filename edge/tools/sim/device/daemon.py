@@ -225,6 +225,7 @@ class SimDaemon:
             set_storage_limits=lambda _: {},
             resync_every=self.settings.resync_every,
             request_replan=self.wakeup.request_replan,
+            request_listing=self.wakeup.request_container_refresh,
             request_report=self.report_due.set,
             runs=SimJobRunStore(
                 folder=FAKE_PATH,

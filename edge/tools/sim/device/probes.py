@@ -25,7 +25,13 @@ class SimDiskProber(DiskProber, kw_only=True):
     mesh: SimMesh
 
     def start(self) -> None:
+        self.monitor.request_disk_check = self._check_now
         self.mesh.in_thread(0.0, self._begin_probe)
+
+    def _check_now(self) -> None:
+        self._write_at = 0.0
+        if self.context.sickness.can_write:  # the next periodic probe notices a fault
+            self.probe()
 
     def _begin_probe(self) -> None:
         sickness = self.context.sickness
