@@ -5,7 +5,9 @@ simulated (`tests.bench.scale_devices`), and its own value, password and termina
 secrets includes the deploy that seals them for the devices, until the hub accepts the revision.
 A second revision then changes one shop's value, and goes through all waves.
 
-A last fleet has 200 customers, each with one gateway and 20 values of its own.
+Another fleet has 200 customers, each with one gateway and 20 values of its own.
+
+The last fleets import 1, 100 and 1,000 such customers from a spreadsheet, and deploy to them.
 """
 
 import argparse
@@ -18,6 +20,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
@@ -25,6 +28,7 @@ from edge.names import NodeName, SiteName
 from edge.placement import NodeView
 from edge.rollout import replacement
 from edge.tools.ctl.fleet.fleet import open_fleet
+from edge.util import csv_text
 from tests.bench import measure, plan
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.scale import TIMEOUT, Meter, wait_until
@@ -93,6 +97,9 @@ erp = "https://erp.example/api"
 """
 CUSTOMER_PLAN = "plan for customers"
 VALUES_PER_CUSTOMER = 20
+CUSTOMER_KEYS = tuple(f"setting-{number}" for number in range(VALUES_PER_CUSTOMER - 1))
+IMPORT_LINES = LINES_MAX + VALUES_PER_CUSTOMER + 10  # sample changes, and a line for each column
+TIMESTAMP_DIGITS = 8  # the only part of a revision whose length may differ
 CUSTOMER_MANIFEST = """
 name = "energy"
 
@@ -112,9 +119,6 @@ every = "site"
 telemetry = true
 env = { ENV }
 alerts.overload = { metric = "power_w", above = "@{limit}" }
-
-[values]
-limit = "5000"
 """
 
 
@@ -122,7 +126,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--shops", type=int, nargs="*", default=(50, 500), help="at least 8; none to skip them"
     )
-    parser.add_argument("--customers", type=int, default=200, help="at least 4")
+    parser.add_argument("--customers", type=int, default=200, help="at least 4; 0 to skip them")
+    parser.add_argument(
+        "--imports", type=int, nargs="*", default=(1, 100, 1000), help="none to skip them"
+    )
     parser.add_argument("--rounds", type=int, default=3)
 
 
@@ -131,20 +138,21 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     gc.set_threshold(1_000_000)  # a garbage collection would pause all devices at once
     meters = {count: _measure_shops(count, args.rounds) for count in sorted(args.shops)}
-    customers = _measure_customers(args.customers, args.rounds)
     fleets = {f"{count} shops": meter for count, meter in meters.items()}
-    fleets[f"{args.customers} customers"] = customers
+    targets = []
+    if args.customers:
+        customers = _measure_customers(args.customers, args.rounds)
+        fleets[f"{args.customers} customers"] = customers
+        seconds = median(customers.values[f"{CUSTOMER_PLAN}, elapsed", "s"])
+        targets.append(_required(CUSTOMER_PLAN, seconds, PLAN_SECONDS_MAX, "s"))
+    if imports := {count: _measure_import(count) for count in sorted(args.imports)}:
+        fleets |= {f"{count} imported": meter for count, meter in imports.items()}
+        targets += _import_targets(imports)
     figures = (
         Measurement(what=what, who=who, unit=unit, values=tuple(values))
         for who, meter in fleets.items()
         for (what, unit), values in meter.values.items()
     )
-    seconds = median(customers.values[f"{CUSTOMER_PLAN}, elapsed", "s"])
-    targets = [
-        Target(
-            what=CUSTOMER_PLAN, value=seconds, at_most=PLAN_SECONDS_MAX, unit="s", is_required=True
-        )
-    ]
     notes = []
     if meters:
         targets += _targets(meters[min(meters)], meters[max(meters)])
@@ -160,7 +168,30 @@ def _targets(small: Meter, large: Meter) -> Iterator[Target]:
         base, seconds = (median(each.values[f"{what}, elapsed", "s"]) for each in (small, large))
         limits += [(what, "s", seconds, limit), (f"{what}, ratio", "", seconds / base, RATIO_MAX)]
     for what, unit, value, limit in limits:
-        yield Target(what=what, value=value, at_most=limit, unit=unit, is_required=True)
+        yield _required(what, value, limit, unit)
+
+
+def _required(what: str, value: float, limit: float, unit: str) -> Target:
+    return Target(what=what, value=value, at_most=limit, unit=unit, is_required=True)
+
+
+def _import_targets(meters: dict[int, Meter]) -> Iterator[Target]:
+    """Compare the two largest imports, whose time may grow as fast as the number of sites."""
+
+    def samples(what: str, unit: str) -> list[float]:
+        return [value for meter in meters.values() for value in meter.values[what, unit]]
+
+    if len(counts := list(meters)) > 1:
+        for what in ("import, elapsed", "import, CPU of edgectl", "import, CPU of hub"):
+            small, large = samples(what, "s")[-2:]
+            target = _required(f"{what}, ratio", large / small, counts[-1] / counts[-2], "")
+            yield replace(target, is_required=what.endswith("elapsed"))
+    sizes = samples("revision", "B")
+    yield _required("revision, growth", max(sizes) - min(sizes), TIMESTAMP_DIGITS, "B")
+    yield _required("repeated import, signed", max(samples("repeated import, signed", "")), 0, "")
+    yield _required(
+        "import, output", max(samples("import, output", "lines")), IMPORT_LINES, "lines"
+    )
 
 
 @contextmanager
@@ -198,14 +229,62 @@ def _measure_customers(count: int, rounds: int) -> Meter:
     return meter
 
 
-def _write_customer_manifest(meter: Meter, registry: str, edited: str) -> str:
-    keys = [f"setting-{number}" for number in range(VALUES_PER_CUSTOMER - 1)]
-    env = ", ".join(f'SETTING_{number} = "@{{{key}}}"' for number, key in enumerate(keys))
-    text = CUSTOMER_MANIFEST.replace("REGISTRY", registry).replace("ENV", env)
+def _measure_import(count: int) -> Meter:
+    """Import sites that each have a gateway, and deploy to them. Then import as many new ones."""
+    with _enrolled_fleet(count, ("gateway",)) as (meter, _, registry):
+        sheet = _write_sheet(meter, "s")
+        meter.settle()
+        with meter.step("import", "hub", "edgectl"):
+            lines = list(_edgectl("site", "import", sheet))
+        meter.note("import, output", len(lines), "lines")
+        before = _signed_settings()
+        with meter.step("repeated import", "hub", "edgectl"):
+            list(_edgectl("site", "import", sheet))
+        meter.note("repeated import, signed", len(_signed_settings() - before), "")
+        path = meter.site.folder / "energy.toml"
+        path.write_text(_customer_template(registry))
+        with meter.step("deploy to imported sites", "hub", "edgectl"):
+            list(_edgectl("deploy", str(path), "--yes", "--timeout", f"{TIMEOUT:.0f}s"))
+        with open_fleet() as fleet:
+            meter.note("revision", len(fleet.sign(fleet.snapshot.deployments()["energy"])), "B")
+        join_files = ("--join-files", str(meter.site.folder / "join"))
+        sheet = _write_sheet(meter, "new-")
+        with meter.step("import with join files", "hub", "edgectl"):
+            list(_edgectl("site", "import", sheet, *join_files))
+        with meter.step("secrets for sites without devices", "hub", "edgectl"):
+            list(_edgectl("secret", "generate", "energy/password", "--site", "new-*"))
+    return meter
+
+
+def _signed_settings() -> set[tuple[str, int]]:
+    with open_fleet() as fleet:
+        ledger = fleet.snapshot.documents("record/", "network/", "site/")
+        return {(stream, head.version) for stream, head in ledger.heads.items()}
+
+
+def _write_sheet(meter: Meter, prefix: str) -> str:
+    rows = [("site", "timezone", "limit", *CUSTOMER_KEYS)]
     for number in range(meter.devices):
-        values = dict.fromkeys(keys, f"meter-{number}.example:502") | {"limit": str(number)}
+        values = (f"meter-{number}.example:502" for _ in CUSTOMER_KEYS)
+        rows.append((f"{prefix}{number}", "Europe/Berlin", str(number), *values))
+    path = meter.site.folder / "sites.csv"
+    path.write_text(csv_text.format_csv(rows))
+    return str(path)
+
+
+def _customer_template(registry: str) -> str:
+    env = ", ".join(f'SETTING_{number} = "@{{{key}}}"' for number, key in enumerate(CUSTOMER_KEYS))
+    return CUSTOMER_MANIFEST.replace("REGISTRY", registry).replace("ENV", env)
+
+
+def _write_customer_manifest(meter: Meter, registry: str, edited: str) -> str:
+    text = _customer_template(registry) + '[values]\nlimit = "5000"\n'
+    for number in range(meter.devices):
+        values = dict.fromkeys(CUSTOMER_KEYS, f"meter-{number}.example:502") | {
+            "limit": str(number)
+        }
         if f"s{number}" == CHANGED_SHOP:
-            values[keys[0]] = edited
+            values[CUSTOMER_KEYS[0]] = edited
         text += f"[values.site.s{number}]\n" + "".join(f'{k} = "{v}"\n' for k, v in values.items())
     path = meter.site.folder / "energy.toml"
     path.write_text(text)

@@ -238,6 +238,12 @@ SECURITY_PARTS = {
             "hub/rollouts",
         ),
     ),
+    "site-import": Part(
+        3,
+        "50 sites from a spreadsheet, and devices that join with their files",
+        integration("site_import"),
+        ("edge/tools/ctl/apply", "edge/tools/ctl/commands/site_import.py"),
+    ),
     "handover": Part(
         7,
         "a deployment moves between operator scopes; operators leave",

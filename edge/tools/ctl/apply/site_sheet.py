@@ -18,6 +18,7 @@ SITES_MAX = 10_000
 NO_COLUMN = -1
 TYPO_CUTOFF = 0.85  # matches "timzone" and "adress", but not "mac_address"
 NAME_CHARS_SHOWN = 40
+SUMMARY_NAMES = frozenset({"total", "totals", "subtotal", "sum"})
 _SETTINGS_BY_LETTERS = frozendict({each.replace("_", ""): each for each in SETTING_KEYS})
 _SPREADSHEET_ERROR = re.compile(r"#(?:N/A|NAME\?|(?:REF|VALUE|DIV/0|NUM|NULL)!)|Err:5\d\d")
 _ROUNDED_NUMBER = re.compile(r"\d[.,]\d+E\+\d\d+")
@@ -131,6 +132,10 @@ def find_problems(sheet: SiteSheet, plan: SitePlan) -> list[CellProblem]:
     """Return all mistakes of a sheet, including those that its plan has found."""
     problems = [*sheet.problems, *(_locate(sheet, each) for each in plan.problems)]
     for change in plan.changes:
+        if change.action == "create" and change.site in SUMMARY_NAMES:
+            advice = f"delete it, or first create that site with `edgectl site set {change.site}`"
+            problem = f"this looks like a row of totals; {advice}"
+            problems.append(_locate(sheet, SiteProblem(change.site, "", problem)))
         for key, (_, text) in change.differences.items():
             if _SPREADSHEET_ERROR.fullmatch(text):
                 problem = f"{text} is the error of a formula; correct that"

@@ -10,8 +10,9 @@ from edge import joinfile
 from edge.documents import SiteRecord, Voucher
 from edge.errors import Unreachable
 from edge.status.site_settings import read_settings
+from edge.tools.ctl.apply import site_changes
 from edge.tools.ctl.commands import site_import
-from edge.tools.ctl.fleet.fleet import Fleet
+from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.output import terminal
 from edge.util import files
 from tests.support import scripted_site
@@ -102,8 +103,24 @@ def test_a_credential_is_refused_and_not_printed(site, column, cell):
     assert not stored(site)
 
 
-def test_a_number_that_the_spreadsheet_has_rounded_is_refused(site):
-    assert run_import(site, "site;sim\na;8,94901E+18\n") == 1
+@pytest.mark.parametrize("row", ["a;8,94901E+18", "Total;7"])
+def test_a_rounded_number_and_a_row_of_totals_are_refused(site, row):
+    assert run_import(site, f"site;sim\n{row}\n") == 1
+
+
+def test_the_csv_of_get_sites_imports_back_unchanged(site):
+    run_import(site)
+    texts = ("'=1", "+49;-1", "two\nlines", " padded ", " ", "#N/A")
+    with open_fleet() as fleet:
+        values = {f"note{number}": text for number, text in enumerate(texts)}
+        site_changes.change(fleet, "c-2", {**values, "values.address": "High Street"})
+    heads = dict(site.ledger.heads)
+    assert site.run("get sites --csv") == 0
+    exported = site.out.decode()
+    assert ",'=1+1" in exported
+    assert ",-18" in exported
+    assert run_import(site, exported, "--clear-empty") == 0
+    assert site.ledger.heads == heads
 
 
 def test_empty_cells_and_missing_columns_and_rows_remove_nothing(site):
