@@ -37,7 +37,7 @@ BENCHES = {
     "backup": "upload size, disk writes and memory of backups, compared with plain restic",
     "data_moves": "downtime of a database in a drain, compared with its own stop and start",
     "plan": "duration of edgectl plan for 1,000 devices, and 10,000 replicas",
-    "shops": "duration of edgectl plan and of generating secrets for 50 and 500 shops",
+    "shops": "duration of edgectl plan, secret generate and site import for many shops",
     "apply": "duration of edgectl apply for 100 unchanged manifests",
     "hub": "hub CPU and memory with 1,000 devices and 50 wall displays",
     "scale": "rollouts, listings, restarts and reconnection storms with up to 10,000 devices",

@@ -189,9 +189,8 @@ def _import_targets(meters: dict[int, Meter]) -> Iterator[Target]:
     sizes = samples("revision", "B")
     yield _required("revision, growth", max(sizes) - min(sizes), TIMESTAMP_DIGITS, "B")
     yield _required("repeated import, signed", max(samples("repeated import, signed", "")), 0, "")
-    yield _required(
-        "import, output", max(samples("import, output", "lines")), IMPORT_LINES, "lines"
-    )
+    lines = max(samples("import, output", "lines"))
+    yield _required("import, output", lines, IMPORT_LINES, "lines")
 
 
 @contextmanager
@@ -280,9 +279,8 @@ def _customer_template(registry: str) -> str:
 def _write_customer_manifest(meter: Meter, registry: str, edited: str) -> str:
     text = _customer_template(registry) + '[values]\nlimit = "5000"\n'
     for number in range(meter.devices):
-        values = dict.fromkeys(CUSTOMER_KEYS, f"meter-{number}.example:502") | {
-            "limit": str(number)
-        }
+        values = dict.fromkeys(CUSTOMER_KEYS, f"meter-{number}.example:502")
+        values["limit"] = str(number)
         if f"s{number}" == CHANGED_SHOP:
             values[CUSTOMER_KEYS[0]] = edited
         text += f"[values.site.s{number}]\n" + "".join(f'{k} = "{v}"\n' for k, v in values.items())
