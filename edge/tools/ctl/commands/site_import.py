@@ -38,6 +38,7 @@ DEFAULT_LIFETIME = 7 * DAY  # the files have to reach many sites
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 @click.option("--dry-run", is_flag=True, help="Show the plan; sign and write nothing.")
 @click.option("--clear-empty", is_flag=True, help="Remove the settings whose cells are empty.")
+@click.option("--reset", is_flag=True, help="Replace the records that the hub has lost.")
 @click.option(
     "--join-files",
     type=click.Path(file_okay=False, path_type=Path),
@@ -60,6 +61,7 @@ def import_sites(  # noqa: PLR0913 - one parameter for each option
     file: Path,
     dry_run: bool,
     clear_empty: bool,
+    reset: bool,
     join_files: Path | None,
     uses: int | None,
     expires: float | None,
@@ -79,7 +81,7 @@ def import_sites(  # noqa: PLR0913 - one parameter for each option
         raise click.UsageError("--uses, --expires and --approve need --join-files")
     sheet = _read_sheet(file)
     with open_fleet(opts.context) as fleet:
-        plan = _plan(fleet, file, sheet, clears_empty=clear_empty)
+        plan = _plan(fleet, file, sheet, clears_empty=clear_empty, is_reset=reset)
         folder = join_files and site_join_files.inspect_folder(fleet, join_files, sheet.rows)
         _print_plan(fleet, sheet, plan, folder)
         if not dry_run:
@@ -107,12 +109,14 @@ def _read_sheet(file: Path) -> SiteSheet:
         raise ConfigError(f"cannot import {file}: {error}") from error
 
 
-def _plan(fleet: Fleet, file: Path, sheet: SiteSheet, *, clears_empty: bool) -> SitePlan:
+def _plan(
+    fleet: Fleet, file: Path, sheet: SiteSheet, *, clears_empty: bool, is_reset: bool
+) -> SitePlan:
     """Return the sheet's plan; print every mistake and raise if it has any."""
     read_stored = partial(read_settings, fleet.snapshot.documents(*site_changes.SETTINGS_BY_PREFIX))
     zones = zoneinfo.available_timezones() if "timezone" in sheet.columns else ()
     wanted = site_sheet.wanted_settings(sheet, read_stored, zones, clears_empty=clears_empty)
-    plan = site_changes.plan(fleet, wanted, can_create=True)
+    plan = site_changes.plan(fleet, wanted, can_create=True, is_reset=is_reset)
     if problems := site_sheet.find_problems(sheet, plan):
         for line in site_sheet.format_problems(sheet, problems):
             terminal.print_message(line)

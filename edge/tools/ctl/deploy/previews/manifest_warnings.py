@@ -45,7 +45,7 @@ def add_manifest_warnings(
     if draft.running:
         nodes = draft.impact_input.nodes.values()
         plan = replace(
-            plan, known_notes=plan.known_notes.union(_unknown_names(draft.running, nodes))
+            plan, known_notes=plan.known_notes.union(_unknown_names(fleet, draft.running, nodes))
         )
     plan = without_compose_defaults(
         plan, draft.before, draft.deployment, is_compose=request.is_compose
@@ -70,9 +70,13 @@ def _with_yaml_advice(plan: DeployPlan) -> DeployPlan:
     )
 
 
-def _unknown_names(deployment: Deployment, nodes: Collection[NodeView]) -> Iterator[str]:
-    yield from value_plan.unknown_name_warnings(deployment, nodes)
-    yield from site_checks.unknown_site_warnings(deployment, nodes)
+def _unknown_names(fleet: Fleet, deployment: Deployment, nodes: Collection[NodeView]) -> list[str]:
+    def warnings(sites: Collection[str]) -> list[str]:
+        overridden = value_plan.unknown_name_warnings(deployment, nodes, sites)
+        return [*overridden, *site_checks.unknown_site_warnings(deployment, nodes, sites)]
+
+    # Most files name only sites with devices, and need not fetch the others.
+    return warnings(()) and warnings(fleet.snapshot.sites())
 
 
 def _warnings(
@@ -90,7 +94,7 @@ def _warnings(
     yield from typos.find_likely_typos(against_running)
     yield from job_files.unloaded_file_warnings(against_running)
     yield from rule_canaries.untested_warnings(draft.deployment)
-    yield from _unknown_names(draft.deployment, draft.impact_input.nodes.values())
+    yield from _unknown_names(fleet, draft.deployment, draft.impact_input.nodes.values())
     labels = {key for each in draft.impact_input.nodes.values() for key in each.labels}
     yield from (str(warning) for key, warning in request.literal_placeholders if key in labels)
     yield from _stopped_replicas(draft, device_rows.devices_by_replica(rows.replicas, request.name))

@@ -31,13 +31,15 @@ def describe_values(
     return tuple(lines)
 
 
-def unknown_name_warnings(deployment: Deployment, nodes: Collection[NodeView]) -> Iterator[str]:
+def unknown_name_warnings(
+    deployment: Deployment, nodes: Collection[NodeView], other_sites: Iterable[str] = ()
+) -> Iterator[str]:
     """Warn of overrides for sites and devices that the fleet does not have yet."""
     tables = [table for each in deployment.workloads for table in each.value_tables.values()]
     tables += (table for each in deployment.workloads for table in each.site_values.values())
     if deployment.rollout and deployment.rollout.window:
         tables += deployment.rollout.window.values.values()
-    known = {each.site for each in nodes}
+    known = {each.site for each in nodes}.union(other_sites)
     sites = {name for table in tables for name in table.site_overrides} - known
     sites = {name for name in sites if not any(matches_site((name,), e) for e in known)}
     devices = {name for table in tables for name in table.node} - {each.name for each in nodes}

@@ -8,9 +8,11 @@ from edge.placement import NodeView
 from edge.util.text_utils import join_truncated
 
 
-def unknown_site_warnings(deployment: Deployment, nodes: Collection[NodeView]) -> Iterator[str]:
-    """Warn of the entries of ``sites`` that match no device's site."""
-    sites = {node.site for node in nodes}
+def unknown_site_warnings(
+    deployment: Deployment, nodes: Collection[NodeView], other_sites: Collection[str] = ()
+) -> Iterator[str]:
+    """Warn of the entries of ``sites`` that match neither a device's site nor ``other_sites``."""
+    sites = {node.site for node in nodes}.union(other_sites)
     patterns = {pattern for each in deployment.workloads for pattern in each.sites} - sites
     unknown = [each for each in patterns if not any(matches_site([each], site) for site in sites)]
     if unknown:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from edge.documents import Scope, SiteNetwork, SiteRecord
 from edge.tools.ctl.apply import folder, site_changes
+from edge.tools.ctl.deploy.previews import manifest_warnings
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.hub.api import HubClient
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
@@ -254,3 +255,31 @@ def test_the_records_of_a_former_operator_are_countersigned_not_erased(site):
     assert "007" in site.err + site.out.decode()
     sites = listed(site)
     assert (sites.keys(), sites["north"]["values"]) == ({"home", "north"}, {"phone": "007"})
+
+
+def test_the_csv_of_the_listing_restores_every_site(site):
+    texts = {"sum": "=1+1", "zip": "007", "name": 'Café "A"; b,c', "low": "-18", "at": "'@home"}
+    settings = {"timezone": "Asia/Tokyo", "opens": "0 7 * * 1-6", "lasts": "90m", "dns": "true"}
+    with open_fleet() as fleet:
+        wanted = {"north": texts | settings | {"address": ADDRESS, "failure_timeout": "1.5s"}}
+        site_changes.submit(fleet, site_changes.plan(fleet, wanted, can_create=True))
+    before = listed(site)
+    assert site.run("get sites --csv") == 0
+    Path("sites.csv").write_bytes(site.out)
+    assert site.run("site import sites.csv --yes") == 0
+    assert record(site).version == 1
+    remove("north")
+    assert site.run("site import sites.csv --yes") == 1
+    assert site.run("site set north") == 0
+    assert site.run("site import sites.csv --yes") == 0
+    assert listed(site) == before
+
+
+def test_a_deploy_warns_only_of_sites_that_do_not_exist(site):
+    site.deploy(builders.workload(every="site", sites=("home", "north", "nroth")))
+    assert site.run("site set north") == 0
+    with open_fleet() as fleet:
+        nodes = fleet.snapshot.scheduler_views(fleet.snapshot.status())
+        (warning,) = manifest_warnings._unknown_names(fleet, site.revision, nodes)  # noqa: SLF001
+    assert "nroth" in warning
+    assert "north" not in warning
