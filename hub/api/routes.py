@@ -33,7 +33,7 @@ from hub.api.loss_routes import LossRoutes
 from hub.api.metrics_route import MetricsRoutes
 from hub.api.openapi import Route
 from hub.api.package_routes import PackageRoutes
-from hub.api.permissions import Access
+from hub.api.permissions import Access, hidden_records
 from hub.api.polling import DevicePaginator, LongPoller
 from hub.api.series_routes import SeriesRoutes
 from hub.api.session_routes import SessionRoutes
@@ -85,7 +85,9 @@ class Api:
         self.links = DashboardLinkRoutes(writer, info.dashboard)
         self.bundles = BundleRoutes(writer, bodies)
         self.certificates = CertificateRoutes(writer)
-        self.audit = AuditRoutes(writer.database)
+        self.audit = AuditRoutes(
+            writer.database, lambda key: hidden_records(key, "", writer.state.ledger)
+        )
         self.exports = ExportRoutes(writer, bodies)
         self.blobs = BlobRoutes(writer)
         self.losses = LossRoutes(writer)

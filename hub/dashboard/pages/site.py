@@ -5,9 +5,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from edge.health.addresses import SiteAddress
+from edge.health.site_summaries import SiteSummary, summarise_sites
 from edge.names import NodeName, Slot
 from edge.placement.quorum import quorum_size
-from edge.status.site_summaries import SiteSummary, summarise_sites
 from edge.util.text_utils import join_truncated, pluralise
 from edge.util.units import DAY
 from hub.api.takeover_reasons import FailoverCandidates, FailoverCheckInput

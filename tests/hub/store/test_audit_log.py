@@ -114,7 +114,7 @@ async def test_the_running_hub_expires_entries(tmp_path, monkeypatch):
     async with DatabaseThread(Database(tmp_path / "hub.db")) as thread:
         await thread.commit(WriteBatch(calls=(CALL,)))
         async with asyncio.timeout(30), asyncio.TaskGroup() as group:
-            routes = audit_routes.AuditRoutes(thread)
+            routes = audit_routes.AuditRoutes(thread, lambda _: ())
             task = group.create_task(routes.maintain(0.1, pytest.fail))
             while await thread.read_audit_log(0):
                 pass

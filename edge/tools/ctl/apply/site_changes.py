@@ -10,14 +10,14 @@ from edge.errors import ConfigError, EdgeError
 from edge.health.rows import group_by_site
 from edge.tools.ctl.apply import address_changes, site_plan
 from edge.tools.ctl.apply.address_changes import AddressChange
-from edge.tools.ctl.apply.site_plan import PlanInput, SitePlan, WantedSettings
+from edge.tools.ctl.apply.site_plan import PlanInput, SiteDocument, SitePlan, WantedSettings
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet, check_hub_supports_documents
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.trust.sites import removed_sites, signed_zone
 from edge.util.text_utils import join_truncated
 
-SETTINGS_BY_PREFIX = frozendict(
+SETTINGS_BY_PREFIX: Mapping[str, type[SiteDocument]] = frozendict(
     {"record/": SiteRecord, "site/": SiteSettings, "network/": SiteNetwork}
 )
 

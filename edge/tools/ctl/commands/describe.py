@@ -8,9 +8,9 @@ import click
 from edge.api.deployments import Status
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Deployment, stored_copies
+from edge.health.site_summaries import SiteSummary
 from edge.model import Workload
 from edge.status import revision_diff
-from edge.status.site_summaries import SiteSummary
 from edge.tools.ctl.deploy.revisions import stopped_sites
 from edge.tools.ctl.fleet import site_listing, sites
 from edge.tools.ctl.fleet.fleet import open_fleet

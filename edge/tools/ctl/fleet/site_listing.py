@@ -2,8 +2,8 @@
 
 from collections.abc import Collection, Sequence
 
+from edge.health.site_summaries import SiteSummary, summarise_sites
 from edge.status.site_settings import SETTING_KEYS, STATUS_PREFIX, VALUE_PREFIX
-from edge.status.site_summaries import SiteSummary, summarise_sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output import tables
 from edge.trust.sites import select_in_scope

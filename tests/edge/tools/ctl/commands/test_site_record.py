@@ -235,6 +235,8 @@ def test_a_scoped_operator_reads_only_the_records_of_the_scope(site):
         for prefix in ("", "rec", "record/", "record/north"):
             fleet.snapshot.fetch(prefix)
         assert "north" not in fleet.ledger.newest(SiteRecord)
+        logged = {each.stream for each in fleet.hub.read_audit_log() if each.envelope}
+        assert logged & {"record/home", "record/north"} == {"record/home"}
         assert b"home-phone" in fleet.hub.page("/sites/home").body
         assert b"north-phone" not in fleet.hub.page("/sites/north").body
     assert site.run("site set home phone=2") == 1
@@ -283,3 +285,14 @@ def test_a_deploy_warns_only_of_sites_that_do_not_exist(site):
         (warning,) = manifest_warnings._unknown_names(fleet, site.revision, nodes)  # noqa: SLF001
     assert "nroth" in warning
     assert "north" not in warning
+
+
+def test_the_audit_log_has_a_record_only_for_clients_that_can_read_it(site):
+    assert site.run("site set north phone=1") == 0
+    assert site.run("audit -o json") == 0
+    entries = map(json.loads, site.out.splitlines())
+    assert [each["type"] for each in entries if each["action"] == "record"] == ["verified"]
+    items = site.hub.ask("GET", "/v1/audit?schema=14", authorization=site.hub.bearer()).json[
+        "items"
+    ]
+    assert not any(each.get("envelope") for each in items if each["stream"] == "record/north")

@@ -3,8 +3,8 @@
 import pytest
 
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.health.site_summaries import summarise_sites
 from edge.model import conditions
-from edge.status.site_summaries import summarise_sites
 from edge.trust import Ledger
 
 LEDGER = Ledger(fleet="test", anchor="")
