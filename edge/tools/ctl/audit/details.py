@@ -18,7 +18,7 @@ def describe_document(document: Document, chain: Sequence[Trust]) -> str:
     return "; ".join(filter(None, parts))
 
 
-def _summarise(document: Document) -> Iterator[str]:  # noqa: C901 - one case for each kind
+def _summarise(document: Document) -> Iterator[str]:  # noqa: C901, PLR0912 - one for each kind
     match document:
         case documents.Deployment():
             images = grants.target_images(document.workloads).values()
@@ -52,6 +52,9 @@ def _summarise(document: Document) -> Iterator[str]:  # noqa: C901 - one case fo
             yield f"floating address {document.address or 'off'}"
             seconds = document.failure_timeout
             yield f"failure timeout {seconds:g}s" if seconds else "automatic failure timeout"
+        case documents.SiteRecord():
+            yield "removed" if document.is_removed else document.timezone
+            yield f"values {join_truncated(sorted(document.values))}" if document.values else ""
         case documents.SiteStop():
             yield document.summary
         case documents.Integration():
