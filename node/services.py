@@ -474,6 +474,7 @@ class ServiceRegistry:
             runtime=daemon.runtime,
             host=daemon.host,
             podman=daemon.settings.podman,
+            log_counter=daemon.runtime.logs.counter,
             status=self._describe_status,
             traffic=daemon.network,
             reconciler=daemon.reconciler,

@@ -23,7 +23,7 @@ def pidfd_open(pid: int) -> int:
         return os.pidfd_open(pid)
     if abs(pid) > MAX_PID:  # truncating it would name another process
         raise OverflowError(f"{pid} is too large for a process ID")
-    return _call_libc("syscall", PIDFD_OPEN, pid, 0)
+    return call_libc("syscall", PIDFD_OPEN, pid, 0)
 
 
 def pidfd_send_signal(descriptor: int, number: int) -> None:
@@ -31,7 +31,7 @@ def pidfd_send_signal(descriptor: int, number: int) -> None:
     if hasattr(signal, "pidfd_send_signal"):
         signal.pidfd_send_signal(descriptor, number)
     else:
-        _call_libc("syscall", PIDFD_SEND_SIGNAL, descriptor, number, 0, 0)
+        call_libc("syscall", PIDFD_SEND_SIGNAL, descriptor, number, 0, 0)
 
 
 def memfd_create(name: str) -> int:
@@ -41,10 +41,11 @@ def memfd_create(name: str) -> int:
     """
     if hasattr(os, "memfd_create"):
         return os.memfd_create(name)
-    return _call_libc("memfd_create", name.encode(), MFD_CLOEXEC)
+    return call_libc("memfd_create", name.encode(), MFD_CLOEXEC)
 
 
-def _call_libc(function: str, *arguments: int | bytes) -> int:
+def call_libc(function: str, *arguments: int | bytes) -> int:
+    """Call a function of the C library; raise `OSError` if its result is negative."""
     words = (ctypes.c_long(each) if isinstance(each, int) else each for each in arguments)
     result: int = getattr(ctypes.CDLL(None, use_errno=True), function)(*words)
     if result < 0:

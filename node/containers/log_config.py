@@ -11,6 +11,8 @@ from edge.model import Log
 
 DRIVER = "k8s-file"
 SUFFIX = ".log"
+PREVIOUS_SUFFIX, CURRENT_SUFFIX = ".1", ".0"
+"""Suffixes of the previous log file and of the hard link to the current one."""
 LOG_FILES_PER_CONTAINER = 3
 """How many files share a container's log size limit: current, previous and a newly begun one."""
 DEFAULT_LOG_CONFIG = Log()

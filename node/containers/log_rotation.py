@@ -11,14 +11,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from node.containers import log_config
-from node.containers.log_config import SUFFIX, LogLocations
+from node.containers.log_config import CURRENT_SUFFIX, PREVIOUS_SUFFIX, SUFFIX, LogLocations
+from node.containers.log_counter import LogFileCounter
 
 FOLDER_MODE = 0o700
 COLLECTOR_FOLDER_MODE = 0o755  # a collector may run as any user
-REPLACED_MODE = 0o400
-"""Marks a previous file whose modification time is the time at which conmon replaced it."""
-PREVIOUS_SUFFIX, CURRENT_SUFFIX = ".1", ".0"
-"""Suffixes of the previous log file and of the hard link to the current one."""
+CONTINUED_MODE = 0o400
+"""Marks a previous file that the next kept file follows without a gap."""
 
 
 class LogRotator:
@@ -27,6 +26,12 @@ class LogRotator:
     def __init__(self, folders: LogLocations) -> None:
         self._folders = tuple(map(Path, folders))
         self._known: frozenset[str] | None = None
+        self.counter = LogFileCounter()
+
+    def start_counting(self) -> None:
+        """Count the files of new logs from their first. Call it before creating a container."""
+        for folder in self._folders:
+            self.counter.watch(folder)
 
     def prune(self, containers: Iterable[str]) -> None:
         """Remove the logs of containers that no longer exist.
@@ -48,10 +53,32 @@ class LogRotator:
 
     def rotate(self) -> None:
         """Rotate every container's log, keeping the previous file before conmon discards it."""
+        kept = self.counter.kept
+        for path in [each for each in kept if not _has_kept_file(each)]:
+            del kept[path]
         for log in self._logs():
+            path = Path(log)
+            number = self.counter.count(path)
             with suppress(OSError):  # a full disk, or a log that is being recreated
                 if not _is_rotated(log):
-                    _rotate(Path(log))
+                    self._rotate(path, kept.pop(path, None))
+                kept[path] = number
+
+    def _rotate(self, log: Path, kept_number: int | None) -> None:
+        current = Path(f"{log}{CURRENT_SUFFIX}")
+        previous = Path(f"{log}{PREVIOUS_SUFFIX}")
+        if log.stat().st_size > log_config.parse_file_name(log.name)[1]:
+            # conmon keeps writing to it, and starts a new file by the next run.
+            current.unlink(missing_ok=True)
+            log.replace(previous)
+            return
+        if current.exists():
+            if current.samefile(log):
+                return
+            current.replace(previous)
+        os.link(log, current)
+        if kept_number == self.counter.count(log) - 1 and previous.exists():
+            previous.chmod(CONTINUED_MODE)
 
     def has_collector_folders(self) -> bool:
         return any(any(e.glob(f"{log_config.COLLECTORS_FOLDER}/*")) for e in self._folders)
@@ -84,19 +111,5 @@ def _is_rotated(log: os.DirEntry[str]) -> bool:
     return is_small and os.path.samestat(link, log.stat())
 
 
-def _rotate(log: Path) -> None:
-    current = Path(f"{log}{CURRENT_SUFFIX}")
-    previous = Path(f"{log}{PREVIOUS_SUFFIX}")
-    if log.stat().st_size > log_config.parse_file_name(log.name)[1]:
-        # conmon keeps writing to it, and starts a new file by the next run.
-        current.unlink(missing_ok=True)
-        log.replace(previous)
-        return
-    if current.exists():
-        if current.samefile(log):
-            return
-        replaced_at = current.stat().st_ctime_ns  # which the rename overwrites
-        current.replace(previous)
-        os.utime(previous, ns=(replaced_at, replaced_at))
-        previous.chmod(REPLACED_MODE)
-    os.link(log, current)
+def _has_kept_file(log: Path) -> bool:
+    return any(Path(f"{log}{each}").exists() for each in (CURRENT_SUFFIX, PREVIOUS_SUFFIX))

@@ -214,6 +214,7 @@ class PodmanRuntime:
             await run_in_thread(self._images.check_layers, image_id)
         for folder in container_spec.socket_folders(replica, self._host).values():
             await asyncio.to_thread(Path(folder).mkdir, parents=True, exist_ok=True)
+        self.logs.start_counting()
         if replica.workload.logs_from:
             collector = replica.full_workload_name
             log_rotation.create_collector_folders(self._host.logs, collector)

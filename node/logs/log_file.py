@@ -5,7 +5,8 @@ to `OPEN_FILES_MAX` files open, so no lines are lost while the link to the opera
 slower than the container. A cursor (``mark``) identifies its file by the time of the
 first line, so it stays valid after a restart of either side.
 
-A burst can fill and delete a file before the reader or the daemon has seen it (`node.logs.gaps`).
+A burst can fill and delete a file before the reader or the daemon has seen it. Each file therefore
+follows a gap, unless `node.containers.log_counter` shows that it is the direct successor.
 """
 
 import os
@@ -13,9 +14,9 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from node.containers import log_config
-from node.containers.log_config import LogLocations
-from node.containers.log_rotation import CURRENT_SUFFIX, PREVIOUS_SUFFIX
-from node.logs import gaps, records
+from node.containers.log_config import CURRENT_SUFFIX, PREVIOUS_SUFFIX, LogLocations
+from node.containers.log_counter import LogFileCounter
+from node.logs import records
 from node.logs.open_file import READ_SIZE, OpenLogFile
 
 OPEN_FILES_MAX = 8
@@ -27,20 +28,33 @@ TAIL_MAX_BYTES = 64 * 1024
 class RotatingLogReader:
     """Reads the rotating log at one path; `close` it after use."""
 
-    def __init__(self, path: Path) -> None:
-        """Open the existing files, positioned at the start."""
+    def __init__(self, path: Path, counter: LogFileCounter | None = None) -> None:
+        """Open the existing files, positioned at the start. Only a ``counter`` rules out gaps."""
         self._path = path
+        self._counter = counter
+        self._number = counter.kept.get(path) if counter else None
+        """The number of the newest open file, if known. It may be too low, but not too high."""
         self._files: list[OpenLogFile] = []
         self.has_gap = False
         """Whether lines before the last `read` were rotated away before they could be read."""
         self.missing = 0
         """The number of those lines, which is never known."""
-        for ending in (PREVIOUS_SUFFIX, CURRENT_SUFFIX, ""):
-            self._add(path.with_name(f"{path.name}{ending}"))
+        for ending in (PREVIOUS_SUFFIX, CURRENT_SUFFIX):
+            with suppress(OSError):
+                file = _open(Path(f"{path}{ending}"))
+                file.follows_gap = bool(self._files) and not self._files[-1].is_continued
+                self._files.append(file)
+        self.check_rotation()
+        if self._files:
+            self._files[0].follows_gap = self._count() > len(self._files)
 
     def check_rotation(self) -> None:
         """If the log has rotated, open the new log file."""
-        self._add(self._path)
+        number = self._count()
+        with suppress(OSError):  # nothing was written yet, or its container is gone
+            is_open = self._files and self._files[-1].is_same_file_as_path(self._path)
+            if is_open or self._append(_open(self._path)):
+                self._number = number
         if len(self._files) > OPEN_FILES_MAX:
             self._drop(1)
             self.has_gap = True
@@ -75,6 +89,7 @@ class RotatingLogReader:
         """Seek to the first line written at ``at`` or later."""
         while self._files and self._files[0].skip_before(at) and len(self._files) > 1:
             self._drop(1)
+        if self._files and not self._files[0].offset:
             self.has_gap = self._files[0].follows_gap and (self._files[0].first_time() or 0) > at
 
     def stop_at_current_end(self) -> None:
@@ -92,30 +107,28 @@ class RotatingLogReader:
             self.has_gap |= self._files[0].follows_gap
         return b""
 
-    def _add(self, path: Path) -> None:
-        with suppress(OSError):  # nothing was written yet, or its container is gone
-            if not self._files or not self._files[-1].is_same_file_as_path(path):
-                self._append(OpenLogFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC)))
-
-    def _append(self, file: OpenLogFile) -> None:
+    def _append(self, file: OpenLogFile) -> bool:
+        """Add the log's new file; return False if conmon has yet to write its first line."""
         if self._files:
-            first = file.first_time()
-            if first is None:  # conmon is about to write it, and the next check opens it again
+            # Once it has a line, its rename has ended, and so it has been counted.
+            if file.first_time() is None:
                 os.close(file.fd)
-                return
-            end = self._files[-1].describe_end(is_renamed=self._is_renamed(self._files[-1]))
-            file.follows_gap = end is None or gaps.is_gap(end, first)
+                return False
+            file.follows_gap = self._number != self._count() - 1
         self._files.append(file)
+        return True
 
-    def _is_renamed(self, file: OpenLogFile) -> bool:
-        with suppress(FileNotFoundError):
-            return file.is_same_file_as_path(Path(f"{self._path}{PREVIOUS_SUFFIX}"))
-        return False
+    def _count(self) -> int:
+        return self._counter.count(self._path) if self._counter else 0
 
     def _drop(self, count: int) -> None:
         for file in self._files[:count]:
             os.close(file.fd)
         del self._files[:count]
+
+
+def _open(path: Path) -> OpenLogFile:
+    return OpenLogFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
 
 
 def find_path(folders: LogLocations, container: str) -> Path | None:

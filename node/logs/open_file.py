@@ -6,8 +6,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from node.containers.log_rotation import REPLACED_MODE
-from node.logs import gaps, records
+from node.containers.log_rotation import CONTINUED_MODE
+from node.logs import records
 
 READ_SIZE = 64 * 1024
 RECORD_MAX_BYTES = 16 * 1024
@@ -24,12 +24,17 @@ class OpenLogFile(Struct):
     end: int | None = None
     """Offset at which reading stops, or None to follow new writes."""
     follows_gap: bool = False
-    """Whether lines may be missing between the previous open file and this one."""
+    """Whether lines may be missing before this file."""
 
     @property
     def size(self) -> int:
         """Return the file's size in bytes."""
         return os.fstat(self.fd).st_size
+
+    @property
+    def is_continued(self) -> bool:
+        """Return whether the daemon has noted that the next file that it kept follows directly."""
+        return stat.S_IMODE(os.fstat(self.fd).st_mode) == CONTINUED_MODE
 
     @property
     def mark(self) -> str:
@@ -45,19 +50,6 @@ class OpenLogFile(Struct):
         """Return the time of the first record, or None if there is none yet."""
         first = self._first_after(0, at=0)
         return first[1] if first else None
-
-    def describe_end(self, *, is_renamed: bool) -> gaps.FileEnd | None:
-        """Return the times at which this file ended, or None if its last records are damaged."""
-        status = os.fstat(self.fd)
-        start = max(0, status.st_size - gaps.BURST_BYTES)
-        lines = os.pread(self.fd, gaps.BURST_BYTES, start).split(b"\n")
-        times = [each.at for each in map(records.parse_record, lines) if each]
-        if not times:
-            return None
-        replaced = None if is_renamed else status.st_ctime_ns
-        if stat.S_IMODE(status.st_mode) == REPLACED_MODE:
-            replaced = status.st_mtime_ns
-        return gaps.FileEnd(last_line=times[-1], tail=times[0] if start else 0, replaced=replaced)
 
     def resume(self, mark: str) -> bool:
         """Seek to a saved cursor; return False if the cursor belongs to another log file."""

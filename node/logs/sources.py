@@ -5,12 +5,14 @@ readable while Podman hangs or is busy.
 """
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from itertools import takewhile
 from pathlib import Path
 
 from msgspec import Struct
 
 from node.containers.log_config import LogLocations
+from node.containers.log_counter import LogFileCounter
 from node.containers.podman_api import run_in_thread
 from node.containers.replica import Container
 from node.containers.runtime import Runtime
@@ -107,6 +109,7 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
     store: Path
     """The folder in which Podman keeps containers."""
     folders: LogLocations
+    counter: LogFileCounter
 
     def find(self, slot: str = "") -> tuple[LogSource, ...]:
         """Return the logs of one replica's containers, or all logs."""
@@ -122,11 +125,15 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
 
     def _source(self, container: Container) -> LogSource | None:
         if path := log_file.find_path(self.folders, container.name):
-            return _file_source(container, container.name, path)
+            return self._file_source(container, container.name, path)
         # An earlier release left the log where Podman keeps the container.
         for path in self.store.glob(f"*-containers/{container.id}/{PODMAN_LOG_PATH}"):
-            return _file_source(container, container.id[:SHORT_CONTAINER_ID_LENGTH], path)
+            return self._file_source(container, container.id[:SHORT_CONTAINER_ID_LENGTH], path)
         return None
+
+    def _file_source(self, container: Container, name: str, path: Path) -> LogSource:
+        opener = partial(RotatingLogReader, path, self.counter)
+        return LogSource(name=name, slot=container.slot, open=opener)
 
 
 async def read_tail(
@@ -140,7 +147,3 @@ async def read_tail(
     if path := log_file.find_path(folders, container.name):
         return await run_in_thread(log_file.read_last_lines, path, lines)
     return await runtime.log(container.id, lines=lines)
-
-
-def _file_source(container: Container, name: str, path: Path) -> LogSource:
-    return LogSource(name=name, slot=container.slot, open=lambda: RotatingLogReader(path))

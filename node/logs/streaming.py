@@ -76,7 +76,7 @@ class LogSession:
         """Log name → last read position, for closed logs whose container may be recreated."""
         self._unannounced: set[str] = set()
         """The names of the logs for which nothing has been sent to the client yet."""
-        for _, log in self._open_new():
+        for _, log in self._open_new(is_continuation=bool(request.after)):
             self._seek_to_start(log, now)
         self._deleted = [
             name
@@ -88,7 +88,7 @@ class LogSession:
 
     def open_new_log_files(self) -> None:
         """Open rotated files and the logs of newly started containers."""
-        self._open_new()
+        self._open_new(is_continuation=True)
         for _, log in self._logs.values():
             log.check_rotation()
 
@@ -123,7 +123,7 @@ class LogSession:
             log.close()
         self._logs.clear()
 
-    def _open_new(self) -> list[tuple[LogSource, LogReader]]:
+    def _open_new(self, *, is_continuation: bool) -> list[tuple[LogSource, LogReader]]:
         """Open the logs that have appeared since the last check, and return them."""
         sources = self._catalog.find(self._slot)
         newer = [(e, e.open()) for e in sources if e.name not in self._logs]
@@ -131,6 +131,8 @@ class LogSession:
         for source, log in newer:
             if mark := self._closed_cursors.pop(source.name, ""):
                 log.resume_from_cursor(mark)
+            elif is_continuation:
+                log.skip_before(0)  # marks the first lines if they are already lost
         self._logs |= {source.name: (source, log) for source, log in newer}
         self._unannounced.update(source.name for source, _ in newer)
         return newer

@@ -22,6 +22,7 @@ from edge.remote.bodies import (
 from edge.remote.permission import RemoteCallTarget
 from node.containers import container_spec, stored_volumes
 from node.containers.container_spec import HostSettings
+from node.containers.log_counter import LogFileCounter
 from node.containers.private_folders import PrivateFolders
 from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
@@ -101,6 +102,7 @@ class HandlerContext:
     """Returns False if the device certainly has no copy, so that nothing needs to be loaded."""
     failure_log: Path
     """The file with the log of the last failed upgrade."""
+    log_counter: LogFileCounter = field(default_factory=LogFileCounter)
     require_report: Callable[[], None] = lambda: None
     """Has the status and the events sent now, also those that would wait for a summary."""
     list_backups: Callable[[], Iterable[ListedBackup]] = tuple

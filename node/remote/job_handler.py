@@ -131,7 +131,11 @@ class _Output:
         if not own:
             return None
         catalog = LogCatalog(
-            containers=lambda: own, journal=agent.journal, store=self._store, folders=host.logs
+            containers=lambda: own,
+            journal=agent.journal,
+            store=self._store,
+            folders=host.logs,
+            counter=self._context.log_counter,
         )
         for source in catalog.find(own[0].slot):
             log = source.open()

@@ -24,5 +24,6 @@ async def _serve(call: RemoteCall, request: DeviceLogsRequest, stream: CallStrea
         journal=agent.journal,
         store=await call.context.runtime.image_folder(),
         folders=call.context.host.logs,
+        counter=call.context.log_counter,
     )
     await streaming.stream_logs(request, catalog, agent.device.clock, stream.send)

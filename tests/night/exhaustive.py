@@ -446,7 +446,10 @@ MONITORING_PARTS = {
         ("hub/readings",),
     ),
     "log-forwarding": Part(
-        6, "a log collector on a packaged device", integration("log_forwarding"), ("node/logs",)
+        7,
+        "bursts of logs, and a log collector on a packaged device",
+        integration("log_forwarding log_bursts"),
+        ("node/logs",),
     ),
     "collect": Part(
         10,

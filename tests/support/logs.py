@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from node.containers.log_config import LogLocations
+from node.containers.log_counter import LogFileCounter
 from node.device import journal
 from node.logs import records
 from node.logs.sources import LogCatalog
@@ -41,4 +42,5 @@ def make_catalog(folder, *containers):
         journal=journal.load(folder / "events"),
         store=folder / "store",
         folders=LogLocations(str(folder / "disk"), str(folder / "memory")),
+        counter=LogFileCounter(),
     )

@@ -4,9 +4,7 @@ conmon deletes a full file at once, so polling would lose lines in a burst. An o
 readable after that.
 """
 
-import ctypes
 import os
-import struct
 from collections import Counter
 from collections.abc import Collection
 from contextlib import suppress
@@ -14,14 +12,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from node.containers.log_rotation import CURRENT_SUFFIX, FOLDER_MODE, PREVIOUS_SUFFIX
+from edge.util import inotify
+from node.containers.log_config import CURRENT_SUFFIX, PREVIOUS_SUFFIX
+from node.containers.log_rotation import FOLDER_MODE
 from node.logs.forwarding import rules
 from node.logs.forwarding.rules import LogName
-
-IN_MOVED_TO = 0x80
-IN_CREATE = 0x100
-EVENT_HEADER = struct.Struct("iIII")  # inotify(7): watch, mask, cookie, length of the name
-EVENT_BUFFER_BYTES = 16 * 1024
 
 
 class SourceFile(Struct, frozen=True):
@@ -83,23 +78,19 @@ class LogWatcher:
     def _read_events(self) -> Counter[LogName]:
         """Return how many files each log has started since the last call."""
         created: Counter[LogName] = Counter()
-        with suppress(BlockingIOError):
-            while events := os.read(self.fd, EVENT_BUFFER_BYTES):
-                end = 0
-                while end < len(events):
-                    start = end + EVENT_HEADER.size
-                    end = start + EVENT_HEADER.unpack_from(events, end)[-1]
-                    if log := rules.parse_log_name(os.fsdecode(events[start:end].rstrip(b"\0"))):
-                        created[log] += 1
+        for _, _, name in inotify.read_events(self.fd):
+            if log := rules.parse_log_name(name):
+                created[log] += 1
         return created
 
 
 def _watch_new_files(folder: Path) -> int:
-    libc = ctypes.CDLL(None, use_errno=True)
-    fd: int = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-    if fd >= 0 and libc.inotify_add_watch(fd, bytes(folder), IN_CREATE | IN_MOVED_TO) >= 0:
-        return fd
-    number = ctypes.get_errno()
-    if fd >= 0:
-        os.close(fd)
-    raise OSError(number, f"{os.strerror(number)}; raise the fs.inotify limits")
+    fd = None
+    try:
+        fd = inotify.open_queue()
+        inotify.watch(fd, folder, inotify.IN_CREATE | inotify.IN_MOVED_TO)
+    except OSError as error:
+        if fd is not None:
+            os.close(fd)
+        raise OSError(error.errno, f"{error.strerror}; raise the fs.inotify limits") from error
+    return fd

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from node.containers.log_counter import LogFileCounter
 from node.logs import log_file
 from node.logs.log_file import RotatingLogReader
 from node.logs.records import NANOS_PER_SECOND
@@ -34,7 +35,7 @@ def read_all(log: RotatingLogReader) -> list[str]:
 
 def test_reads_rotated_files_that_it_still_has_open(path):
     path.write_bytes(lines(range(3)))
-    log = RotatingLogReader(path)
+    log = RotatingLogReader(path, LogFileCounter())
     rotate(path, lines(range(3, 6)))
     log.check_rotation()
     rotate(path, lines(range(6, 8)))
