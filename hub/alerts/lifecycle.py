@@ -129,9 +129,9 @@ def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: f
         if each.grace and (each.starts_grace or key in state.grace_since)
     }
     recovering = {key for key, since in grace_since.items() if now - since < current[key].grace}
-    superseded = set(_superseded_keys(state.alerts, current))
+    replaced = set(_superseded_keys(state.alerts, current))
     # An earlier outage that ended before its notification must not cut a grace period short.
-    superseded |= recovering & state.absent_since.keys() & _unnotified_keys(state.alerts)
+    superseded = replaced | (recovering & {*state.absent_since} & _unnotified_keys(state.alerts))
     alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects} - superseded
     absent = {key: state.absent_since.get(key, now) for key in alerting - current.keys()}
     resolved = superseded | {
@@ -149,7 +149,7 @@ def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: f
     recurred_at = _recent_recurrences(state, current, now)
     alerts = [_update(each, current, resolved, recurred_at, now) for each in state.alerts.open]
     over = {(each.kind, each.subject) for each in problems if each.is_over}
-    alerts = [_keep_advice(each, over) for each in alerts]
+    alerts = [_mark_superseded(_keep_advice(each, over), replaced) for each in alerts]
     alerts = _start_or_extend(alerts, due, now)
     ended = [each for each in alerts if each.ended_at and each.is_told]
     updated = AlertList(
@@ -171,6 +171,14 @@ def _keep_advice(alert: Alert, over: Container[ProblemKey]) -> Alert:
     """Mark the alert of a one-off event that is ``over``, but whose volume is still reported."""
     keeps_advice = any((alert.kind, each) in over for each in alert.subjects)
     return structs.replace(alert, keeps_advice=keeps_advice)
+
+
+def _mark_superseded(alert: Alert, replaced: Container[ProblemKey]) -> Alert:
+    """Mark an alert that has ended only because a new one takes its problem over."""
+    if alert.ended_at and any((alert.kind, each) in replaced for each in alert.subjects):
+        text = f"replaced by a new alert: {alert.text}"
+        return structs.replace(alert, text=text, is_superseded=True)
+    return alert
 
 
 def _recent_recurrences(

@@ -78,6 +78,8 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Whether none of its problems is detected any more."""
     keeps_advice: bool = False
     """Whether it resolves although its advice still applies, such as the export of a tail."""
+    is_superseded: bool = False
+    """Whether it has ended although its problem goes on in a new alert."""
     problem_began_at: float = 0.0
     """The problems' own start and end, which the API shows in place of the alert's."""
     problem_ended_at: float = 0.0

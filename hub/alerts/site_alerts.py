@@ -63,7 +63,8 @@ class SiteAlerts(Struct, kw_only=True):
         if excursions:  # the fleet's alerts mark them as notified, in the same evaluation
             own_rows = replace(rows, excursions=excursions)
             alerts, _ = finished_excursions.report_excursions(alerts, own_rows)
-        kept = replace(alerts, ended=alerts.ended[:ENDED_ALERTS_MAX])
+        over = tuple(each for each in alerts.ended if not each.is_superseded)
+        kept = replace(alerts, ended=over[:ENDED_ALERTS_MAX])
         self.states[site] = replace(state, alerts=kept)
         if kept != before.alerts:
             self.unsaved.add(site)

@@ -236,3 +236,17 @@ async def test_each_replaced_volume_raises_the_sites_alert_as_it_does_the_fleets
             await hub.wait(200)
             active = [each.kind for each in hub.writer.site_alerts["quince"].alerts]
             assert ("data-left-behind" in active) == bool(stored)
+
+
+@pytest.mark.parametrize("divergence", ["replaced", ""], ids=["second restore", "fork"])
+async def test_an_alert_that_a_new_one_replaces_is_not_listed_as_ended(hub, divergence):
+    first = VolumeStatus(deployment="app", volume="data-diverged-1", divergence="replaced")
+    second = VolumeStatus(deployment="app", volume="data-diverged-2", divergence=divergence)
+    for volumes, counts in (((first,), (1, 0)), ((first, second), (1, 0)), ((), (0, 1))):
+        await hub.report("g1", "app/meter~quince", "app/probe@g1", volumes=volumes)
+        await hub.wait(200)
+        shown = hub.writer.site_alerts["quince"]
+        kinds = ([each.kind for each in rows] for rows in (shown.alerts, shown.ended))
+        assert tuple(each.count("data-left-behind") for each in kinds) == counts
+    notifications = hub.received("quince", "data-left-behind")
+    assert [bool(each.get("ended_at")) for each in notifications].count(True) == 2  # or one sticks
