@@ -64,6 +64,24 @@ command = ['''
 log = { size = "64KiB" }
 stop_after = "1s"
 """
+PLAIN = """
+name = "plain"
+
+[workload.main]
+image = "REGISTRY/web:1"
+entrypoint = ["sh", "-c"]
+command = ["sleep 9999"]
+replicas = 2
+env = { ROUND = "1" }
+stop_after = "1s"
+"""
+PAUSING = """
+[rollout]
+strategy = "canary"
+waves = ["1", "100%"]
+healthy_for = "10s"
+on_failure = "pause"
+"""
 REPLICA = "web/web@n1"
 JOB = "jobs/report.1"
 
@@ -202,6 +220,37 @@ def test_undoes_a_revision(lab, page):
     act(page, "/deployments/jobs", "Undo jobs", "jobs")
     assert last_audit_entry(lab) == ("deployment", "deployment/jobs")
     lab.edgectl("run", "jobs")
+
+
+def open_preview(page, path, link):
+    page.goto(path)
+    page.get_by_role("link", name=link, exact=True).click()
+    expect_state(page, "preview")
+    return page.inner_text("main")
+
+
+def test_a_second_undo_warns_that_it_deploys_the_undone_revision(lab, page):
+    for number in (1, 2):
+        manifest = PLAIN.replace('"1" }', f'"{number}" }}')
+        lab.edgectl("deploy", lab.manifest("plain", manifest), "--yes")
+    assert "undone" not in open_preview(page, "/deployments/plain", "Undo plain")
+    act(page, "/deployments/plain", "Undo plain", "plain")
+    assert "undone revision 2" in open_preview(page, "/deployments/plain", "Undo plain")
+    lab.edgectl("delete", "plain", "--yes")
+
+
+def test_the_preview_of_abort_counts_no_replica_that_has_gone_back(lab, page):
+    lab.edgectl("deploy", lab.manifest("plain", PLAIN + PAUSING), "--yes")
+    crashing = PLAIN.replace("sleep 9999", "exit 1") + PAUSING
+    lab.edgectl("deploy", lab.manifest("plain", crashing), "--yes", code=6)
+
+    def is_back():
+        rows = lab.rows("ps", "plain")
+        return all(e["healthy"] for e in rows) and len({e["revision"] for e in rows}) == 1
+
+    wait(is_back, "the canary to go back")
+    assert "0 of 2 replicas" in open_preview(page, "/deployments/plain", "Abort plain")
+    lab.edgectl("delete", "plain", "--yes")
 
 
 def test_pages_are_accessible_and_fit_a_phone(page):

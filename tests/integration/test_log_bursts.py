@@ -13,7 +13,7 @@ FLOOD = """
 name = "flood"
 
 [workload.flood]
-image = "REGISTRY/busybox:1"
+image = "REGISTRY/web:1"
 command = ["sh", "-c", "trap exit TERM; echo 0; sleep 9999 & wait"]
 log = { size = "64KiB" }
 """

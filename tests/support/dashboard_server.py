@@ -14,21 +14,27 @@ from msgspec.structs import replace
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
+from starlette.routing import Host
 
 from edge.api.alerts import Alerts
+from edge.util.rate_limit import RateLimit
 from edge.web.pages import CONSOLE_HEADER
 from hub.api.guard import Endpoint
 from hub.api.polling import LongPoller
 from hub.dashboard.chart_loader import ChartLoader
+from hub.dashboard.guest_access import SharedDashboardApp
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot, take_snapshot
 from hub.dashboard.pages import render_page
 from hub.dashboard.routes import Dashboard
 from hub.dashboard.site_routes import SiteRoutes
+from hub.fleet.rate_limits import RateLimiter
 from hub.store.state import HubState
 from tests.support import browser, offline_hub
 from tests.support.browser import DashboardSession
 
 START_TIMEOUT = 60.0
+GUEST_HOST = "localhost"
+"""The name at which a dashboard link is needed. Chromium keeps its secure cookies without TLS."""
 
 
 @dataclass
@@ -53,6 +59,12 @@ class FixtureDashboard:
     def open(self, path: str, size: dict[str, int] = browser.DESK, **options: Any) -> Any:
         return self.session.look(path, size, extra_http_headers={CONSOLE_HEADER: "1"}, **options)
 
+    def follow_link(self, secret: str) -> Any:
+        """Return a new browser's page after it has followed a dashboard link."""
+        page = self.session.browser.new_context().new_page()
+        page.goto(f"{self.session.address.replace('127.0.0.1', GUEST_HOST)}/enter/{secret}")
+        return page
+
     def change_writer(self, change: Callable[[Any], Coroutine[Any, Any, None]]) -> None:
         """Run a coroutine function with the hub's writer, such as to store readings."""
         asyncio.run_coroutine_threadsafe(change(self._writer), self._loop).result()
@@ -72,8 +84,12 @@ class FixtureDashboard:
             poll = LongPoller(changes=writer.changes)
             charts = ChartLoader(writer)
             dashboard = Dashboard(render_page, self._take_snapshot, poll, writer.clock, charts)
+            sites = SiteRoutes(writer, dashboard.snapshots, charts)
+            limiter = RateLimiter(rate=RateLimit(burst=100, per_second=0))
+            guests = SharedDashboardApp(writer, dashboard, limiter, lambda: 0.0, sites)
             routes = [
-                *SiteRoutes(writer, dashboard.snapshots, charts).routes(_admit),
+                Host(GUEST_HOST, guests.app),
+                *sites.routes(_admit),
                 *dashboard.routes(_admit, lambda *_: True),
             ]
             config = uvicorn.Config(Starlette(routes=routes), log_config=None, lifespan="off")

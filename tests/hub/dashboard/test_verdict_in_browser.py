@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import expect
 
+from edge.api.alerts import AlertRow
 from edge.model import control_labels
 from edge.tools.ctl.dashboard import console_server
 from tests.support import builders, corner_shops, rollout_hub, troubled_fleets
@@ -135,6 +136,20 @@ def test_a_stopped_deployment_is_called_stopped(look):
     page = look(hub(*map(signed, revisions)), WEB)
     assert page.inner_text("h1") == "web is stopped."
     assert not re.search(r"healthy|deployed|tutti\.stopped", page.inner_text("main"))
+
+
+@pytest.mark.parametrize(("name", "label"), [("web", "Recovered"), ("flood", "Deleted")])
+def test_the_alert_of_a_deleted_deployment_is_not_called_recovered(look, name, label):
+    alert = AlertRow(
+        id="a",
+        kind="workload-down",
+        text=f"{name}/web has no healthy replica",
+        began_at=NOW,
+        subjects=(f"{name}/web",),
+        is_resolving=True,
+    )
+    page = look(hub_with_workload({}), "/", alerts=(alert,))
+    assert f"{label}: {name}/web" in page.inner_text("#attention")
 
 
 def test_a_fork_is_red_and_names_its_site(look):

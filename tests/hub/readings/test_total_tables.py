@@ -1,6 +1,7 @@
 """Stored days stay right while points arrive late, expire, or get another time zone."""
 
 import random
+import subprocess
 from contextlib import closing
 from functools import partial
 
@@ -11,10 +12,11 @@ from edge.telemetry.series import SeriesKey, SeriesPoint
 from edge.util.units import GIB
 from hub.readings import time_zones, total_tables, totals
 from hub.readings.database import MetricsDatabase
-from hub.readings.increases import DeletedRange
+from hub.readings.increases import DeletedRange, Reading
 from hub.readings.records import ReceivedPoints
 from hub.readings.total_rollup import TotalsRollup
 from tests.hub.readings.meters import DAY, HOUR, describe, inverter, list_rows, readings
+from tests.support import released_source
 
 KEY = SeriesKey("app/meter~north", "", "energy_kwh_total")
 END = 100 * DAY
@@ -103,6 +105,44 @@ def test_days_that_release_0_6_0_stored_are_calculated_again(tmp_path):
         assert meter.rows(5 * DAY) != correct
     with closing(MetricsDatabase(tmp_path)) as database:
         assert Meter(database).rows(5 * DAY) == correct
+
+
+USE_WITH_RELEASE = """
+import pathlib, sys
+from hub.readings.database import MetricsDatabase
+from tests.hub.readings.meters import DAY, HOUR, describe, readings
+from tests.hub.readings.test_total_tables import Meter
+
+database = MetricsDatabase(pathlib.Path(sys.argv[1]))
+meter = Meter(database)
+print(describe(meter.rows(5 * DAY, since=DAY)))
+meter.store(readings(*range(1097, 1145), start=5 * DAY + HOUR))
+meter.forget(6 * DAY + 2 * HOUR, 6 * DAY + 4 * HOUR)
+meter.maintain(expired_before=2 * DAY)
+print(describe(meter.rows(6 * DAY, since=DAY)))
+database.close()
+"""
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)  # the first run installs the release
+def test_previous_release_uses_the_database_after_a_rollback(tmp_path):
+    """It reads, adds, forgets and expires points, and the next upgrade gets the same totals."""
+    points = readings(*range(1000, 1097))
+    timed = {each.at: [Reading(each.at + each.seconds, each.last)] for each in points}
+    with closing(MetricsDatabase(tmp_path)) as database:
+        received = ReceivedPoints(
+            key=KEY, node="n1", site="north", send_every=60, points=points, readings=timed
+        )
+        database.store([received], END)
+        Meter(database).maintain()
+        before = describe(Meter(database).rows(5 * DAY, since=DAY))
+    assert before == "24 24 24 24"
+    command = [*released_source.python(), "-c", USE_WITH_RELEASE, tmp_path]
+    assert subprocess.check_output(command, text=True).splitlines() == [before, f"{before} 24"]
+    with closing(MetricsDatabase(tmp_path)) as database:
+        assert not database.corrupt_at()
+        assert describe(Meter(database).rows(6 * DAY, since=DAY)) == f"{before} 24"
 
 
 @pytest.mark.parametrize("start", [100, 142, 144, 145, 287])

@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from edge.model import Health, Run, Volume, conditions
+from edge.model import Health, Run, Volume, VolumeStatus, conditions
 from edge.model.replication import CopyStatus, Replicate
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.hub.api import HubClient
@@ -392,3 +392,15 @@ def test_ctrl_c_says_whether_a_promotion_goes_on(site, monkeypatch, step, effect
     site.steps += [interrupt]
     assert site.run(command) == 130
     assert effect in site.err.splitlines()[-1]
+
+
+def test_a_volume_that_is_filled_before_the_first_deploy_is_not_called_deleted(empty_site):
+    site = empty_site
+    site.listed = {"n1": [LISTED]}
+    assert site.run("volumes --on n1") == 0
+    assert (b"shop/data" in site.out, b"delet" in site.out) == (True, False)
+    assert site.run("volumes --on n1 -o json") == 0
+    assert b"delet" not in site.out
+    site.report("n1", volumes=(VolumeStatus(**LISTED),))
+    site.run("doctor")
+    assert b"shop/data" not in site.out
