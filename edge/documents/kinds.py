@@ -76,10 +76,9 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = frozendict(
         "network": StoredDocumentKind(
             types=(operator_signed.SiteNetwork,), recipients="site", is_shared=True
         ),
-        # Vital, because replicas that use its values wait without it.
-        "record": StoredDocumentKind(
-            types=(sites.SiteRecord,), recipients="site", is_shared=True, is_vital=True
-        ),
+        # For its site, but not sent with the failover plan: each device has its turn for a changed
+        # value. Vital, because replicas that use its values wait without it.
+        "record": StoredDocumentKind(types=(sites.SiteRecord,), recipients="custom", is_vital=True),
         # Before its deployment, and vital, because a device without it starts the workloads.
         "stop": StoredDocumentKind(
             types=(operator_signed.SiteStop,), recipients="custom", is_vital=True

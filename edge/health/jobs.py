@@ -39,7 +39,8 @@ def check_runs(rows: FleetRows) -> Iterator[Problem]:
                     Kind.FUNCTION_RUN_FAILED, replica_subject(row), "notice", summary, advice
                 )
             if spec and spec.run and spec.run.at and not (spec.hours or is_stopped(row)):
-                run = substitution.workload_at_site(spec, row.site).run or spec.run
+                own = rows.ledger.site_values(row.site)
+                run = substitution.workload_at_site(spec, row.site, own).run or spec.run
                 yield from _missed_run(rows, row, run, workload.deployment)
 
 

@@ -6,7 +6,7 @@ Only the numeric form is signed, because devices and hubs read no other form.
 import re
 
 from edge.manifest import scalars
-from edge.rollout import crontab
+from edge.util import crontab
 
 MACROS = {
     "@hourly": "0 * * * *",

@@ -24,8 +24,8 @@ MAX_COLLECTION_ENTRIES = 256  # the longest list or table of `edge.model.Workloa
 MAX_ERRORS_SHOWN = 10
 TEMPLATE_KEYS = frozenset({"env", "files", "hostname", "repository"})
 PLACEHOLDER_ADVICE = (
-    "placeholders work only in `env`, `files`, `hours`, `window`, a job's `at` and `zone`, alert"
-    " limits and the `zone` of `collect`, so write a workload or deployment for each variant, and"
+    "placeholders work only in `env`, `files`, `hours`, `window`, a job's `at`, alert limits and"
+    " every `zone`, so write a workload or deployment for each variant, and"
     " select its devices with `sites` or `require`"
 )
 

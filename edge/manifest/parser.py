@@ -134,10 +134,11 @@ def _read_manifest(root: TomlTable) -> Manifest:
     backups.check_repositories(templates, place, is_together=is_together)
     if is_together:
         drafts = backups.share_replication(drafts)
+    rollout = site_settings.read_rollout(root, templates, texts)
     return Manifest(
         name=DeploymentName(name),
-        workloads=tuple(drafts),
-        rollout=site_settings.read_rollout(root, templates, texts),
+        workloads=tuple(site_settings.with_window_keys(each, rollout) for each in drafts),
+        rollout=rollout,
         together=is_together,
         file=place.source.file,
         values=texts,

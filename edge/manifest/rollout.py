@@ -17,9 +17,10 @@ from edge.manifest.drafts import RolloutDraft, WaveDraft
 from edge.manifest.fields import TomlTable, toml_keys_of_struct
 from edge.manifest.scalars import invalid_value_error
 from edge.model import Workload
-from edge.rollout import crontab, order, strategies, windows
+from edge.rollout import order, strategies, windows
 from edge.rollout.shapes import FAIL_ON_MAX, WHOLE, Limit, OnFailure, Order, Rollout, Wave, Window
 from edge.rollout.strategies import Strategy, StrategyName
+from edge.util import crontab
 from edge.util.text_utils import join_truncated
 from edge.util.units import DAY, format_exact_duration
 

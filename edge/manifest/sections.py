@@ -26,7 +26,7 @@ from edge.model import (
 from edge.model.metrics import Collect
 from edge.names import deployment_of, is_name
 from edge.placement import ports
-from edge.rollout import crontab
+from edge.util import crontab
 from edge.util.units import DAY, GIB, HOUR, KIB, MIB
 lazy from edge.model import mqtt_trigger
 lazy from edge.runs import schedule

@@ -1,7 +1,9 @@
 """Parses ``@{key}`` placeholders in the settings that may differ by site, and validates them.
 
-These settings are alert limits, ``hours``, the time zones of ``collect``, a job's schedule and the
-rollout's window. Each key needs a default, so that a site which joins later has valid settings too.
+These settings are alert limits, ``hours``, a job's schedule, every time zone and the rollout's
+window. A key of ``[values]`` needs a default, so that a site which joins later has valid settings
+too. Any other key comes from the sites' records, which are not known here; its setting is parsed
+with an entry of `STAND_INS`.
 
 A *template* is a setting's text with its placeholders. The signed workload stores both the template
 and the setting with the defaults filled in. `edge.model.substitution.workload_at_site` later fills
@@ -19,22 +21,34 @@ from typing import Any, cast
 from msgspec.structs import replace
 
 from edge.errors import ManifestError
-from edge.manifest import cron, metrics, rollout, scalars, sections
+from edge.manifest import backups, cron, metrics, rollout, scalars, sections
 from edge.manifest.drafts import Draft, RolloutDraft
 from edge.manifest.fields import TomlTable, convert_or_raise_at, format_path
 from edge.manifest.line_numbers import KeyPath
-from edge.manifest.values import PLACEHOLDERS_MAX
+from edge.manifest.values import PLACEHOLDERS_MAX, key_problem
 from edge.model import ValueTable, Workload, substitution
 
 LIMIT_KEYS = ("above", "below")
 SCHEDULE_PATHS: tuple[KeyPath, ...] = (
     *(("hours", key) for key in ("opens", "lasts", "zone")),
     *(("run", key) for key in ("at", "zone")),
+    ("backup", "zone"),
 )
 WINDOW_PATHS: tuple[KeyPath, ...] = tuple(
     ("rollout", "window", key) for key in ("opens", "lasts", "zone", "spread")
 )
 CRON_KEYS = frozenset({"opens", "at"})
+STAND_INS: Mapping[str, object] = frozendict(
+    above=metrics.MAX_LIMIT,
+    below=-metrics.MAX_LIMIT,
+    at="0 0 1 1 *",
+    opens="0 0 1 1 *",
+    lasts="31d",
+    spread="0s",
+    zone="UTC",
+)
+"""For each kind of setting, a value that is valid whatever the other settings are."""
+FROM_SITE = ValueTable(is_from_site=True)
 Templates = Mapping[KeyPath, str]
 """A setting's path in its workload, such as ``("hours", "zone")`` → its text with placeholders."""
 
@@ -55,7 +69,7 @@ def _fill_in_defaults(
     for path, text in templates.items():
         convert_or_raise_at(text, _parse_template, table.place.at(*path))
         for key in substitution.referenced_labels([text]):
-            if problem := _key_problem(key, values.get(key, ValueTable())):
+            if problem := _key_problem(key, values.get(key, FROM_SITE)):
                 raise table.place.at(*path).error(f"cannot use @{{{key}}} here: {problem}")
     return _fill_in(table, templates, substitution.site_texts(values, ""))
 
@@ -77,6 +91,8 @@ def _read_workload_settings(table: TomlTable) -> None:
     metrics.read_alerts(table)  # it reads `collect` too
     sections.read_operating_hours(table)
     sections.read_job_settings(table)
+    if "backup" in table:
+        table.subtable("backup", backups.BACKUP_KEYS).read("zone", rollout.parse_time_zone, "")
 
 
 def read_rollout(
@@ -99,6 +115,18 @@ def read_rollout(
     return dataclasses.replace(draft, template=replace(draft.template, window=window))
 
 
+def with_window_keys(draft: Draft, settings: RolloutDraft | None) -> Draft:
+    """Make a workload depend on the keys that the update window takes from the sites' records.
+
+    A site that lacks one then shows it at once, instead of never getting an update.
+    """
+    window = settings.template.window if settings else None
+    if not (window and (keys := substitution.keys_from_site(window.values))):
+        return draft
+    tables = draft.template.site_values | dict.fromkeys(sorted(keys), FROM_SITE)
+    return dataclasses.replace(draft, template=replace(draft.template, site_values=tables))
+
+
 def _read_window(root: TomlTable) -> None:
     rollout.read_window(root.subtable("rollout", rollout.ROLLOUT_KEYS))
 
@@ -114,7 +142,8 @@ def _check_sites(
     ``read`` parses ``table`` once a site's values are filled in, and raises `ManifestError` if it
     is invalid. Return the entries of ``values`` that the ``templates`` refer to.
     """
-    used = {key: values[key] for key in substitution.referenced_labels(templates.values())}
+    labels = substitution.referenced_labels(templates.values())
+    used = {key: values.get(key, FROM_SITE) for key in labels}
     if len(used) > PLACEHOLDERS_MAX:
         keys = ", ".join(sorted({f"`{path[0]}`" for path in templates}))
         problem = f"cannot use {len(used)} different placeholders in {keys}"
@@ -155,7 +184,9 @@ def _parse_template(value: object) -> str:
 
 def _key_problem(key: str, table: ValueTable) -> str:
     if key in {substitution.SITE_LABEL, substitution.NODE_LABEL}:
-        return "this setting takes only keys of [values]"
+        return "this setting takes only keys of [values], and a site's own values"
+    if table.is_from_site:
+        return key_problem(key)
     if table.default is None:
         return f"it needs a default for the sites without a value; add {key} to [values]"
     if table.node:
@@ -172,7 +203,9 @@ def _fill_in(table: TomlTable, templates: Templates, texts: Mapping[str, str]) -
         for step in parents:
             parent = parent[step]
         parent[key] = substitution.substitute_labels(template, texts)
-        if key in LIMIT_KEYS:
+        if not texts.keys() >= set(substitution.referenced_labels([template])):
+            parent[key] = STAND_INS[str(key)]
+        elif key in LIMIT_KEYS:
             with suppress(ValueError):  # the rule's reader rejects the text
                 parent[key] = float(parent[key])
     return TomlTable(content={**table.content, **changed}, place=table.place)
@@ -229,5 +262,6 @@ def _attach(workload: Workload, templates: Templates, values: dict[str, ValueTab
         collect=tuple(replace(e, templates=under("collect", index)) for index, e in entries),
         hours=workload.hours and replace(workload.hours, templates=under("hours")),
         run=workload.run and replace(workload.run, templates=under("run")),
+        backup=workload.backup and replace(workload.backup, templates=under("backup")),
         site_values=values,
     )

@@ -47,6 +47,7 @@ TEMPLATE_PATHS = {
     ("run", "zone"),
     ("backup", "env"),
     ("backup", "repository"),
+    ("backup", "zone"),
 }
 WINDOW_PATH = ("rollout", "window")
 Overrides = dict[str, dict[str, str]]

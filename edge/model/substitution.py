@@ -4,31 +4,62 @@ A site under `edgectl rollout hold` first gets its earlier image and container s
 ``@{key}`` placeholders are then filled in.
 
 For ``@{key}`` in env and files, the first of these applies: the device's value, its site's value,
-the device's label, the default. Operators sign all of them, so a hub cannot change the result.
+the device's label, the default. A key that the manifest lacks (`ValueTable.is_from_site`) takes the
+device's label, or else the value in the site's record. Operators sign all of them, so a hub cannot
+change the result.
 ``@{site}`` and ``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
 
-Alert limits, hours, schedules, update windows and the zones of ``collect`` use only the site's
-value and the default, so that they stay the same after a failover.
+Alert limits, hours, schedules, update windows and time zones use only the site's value and the
+default, so that they stay the same after a failover.
 """
 
+import math
 import re
-from collections.abc import Callable, Iterable, Mapping
-from typing import Protocol
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Protocol
 
 from msgspec.structs import replace
 
-from edge.model import AlertRule, Hours, Run, ValueTable, Workload
+from edge.model import AlertRule, Backup, Hours, Run, ValueTable, Workload
 from edge.model.metrics import Collect
-from edge.util import units
+from edge.util import crontab, units
 
 SITE_LABEL = "site"
 NODE_LABEL = "node"
+TIMEZONE_KEY = "timezone"
 HOST_NAME_MAX = 64  # gethostname(2)
 LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
+LASTS_MIN = 60.0  # crontab counts minutes
+LASTS_MAX = 31 * units.DAY
+SiteValues = Mapping[str, str]
+"""The values in one site's record, with its time zone under `TIMEZONE_KEY`."""
+type Settings = AlertRule | Backup | Collect | Hours | Run
+
+
+def _parse_limit(text: str) -> float:
+    if not math.isfinite(limit := float(text)):
+        raise ValueError("not a finite number")
+    return limit
+
+
+def _parse_schedule(text: str) -> str:
+    if crontab.read(text).is_never:
+        raise ValueError("that date does not exist")
+    return text
+
+
+def _parse_lasts(text: str) -> float:
+    if not LASTS_MIN <= (seconds := units.parse_seconds(text)) <= LASTS_MAX:
+        raise ValueError("out of range")
+    return seconds
+
+
 SETTING_PARSERS: Mapping[str, Callable[[str], object]] = {
-    "above": float,
-    "below": float,
-    "lasts": units.parse_seconds,
+    "above": _parse_limit,
+    "below": _parse_limit,
+    "at": _parse_schedule,
+    "opens": _parse_schedule,
+    "lasts": _parse_lasts,
     "spread": units.parse_seconds,
 }
 
@@ -42,6 +73,8 @@ class LabelledDevice(Protocol):
     def site(self) -> str: ...
     @property
     def labels(self) -> Mapping[str, str]: ...
+    @property
+    def site_values(self) -> SiteValues: ...
 
 
 def referenced_labels(texts: Iterable[str]) -> tuple[str, ...]:
@@ -80,20 +113,65 @@ def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
 
 
 def missing_value(workload: Workload, device: LabelledDevice) -> str:
-    """Return the first key of ``[values]`` that has no text for a device, or ""."""
+    """Return a key that has no text for a device, or one that its setting rejects; else ""."""
     for key, table in with_site_program(workload, device.site).value_tables.items():
         if table.default is None and _select_text(key, table, device) is None:
             return key
-    return ""
+    own = keys_from_site(workload.site_values)
+    if not own:
+        return ""
+    texts = site_texts(workload.site_values, device.site, device.site_values)
+    if missing := own - texts.keys():
+        return min(missing)
+    templates = (item for each in templated_settings(workload) for item in each.templates.items())
+    invalid = (text for name, text in templates if not fill_in_fields({name: text}, texts))
+    return min(own.intersection(referenced_labels(invalid)), default="")
 
 
-def describe_missing_value(key: str, site: str) -> str:
+def describe_missing_value(workload: Workload, key: str, device: LabelledDevice) -> str:
     """Return why a device cannot run a workload, with the remedy."""
+    site = device.site
+    tables = with_site_program(workload, site).value_tables
+    if key in keys_from_site(tables, workload.site_values):
+        kind = "valid value" if key in device.site_values else "value"
+        return f"has no {kind} for @{{{key}}} at site {site}: run `{set_command(site, key)}`"
     table = f"values.site.{site}" if site else "values"
     return f"has no value for @{{{key}}}: add {key} to [{table}]"
 
 
+def set_command(site: str, key: str) -> str:
+    """Return the command that gives a site a value of its own."""
+    if key == TIMEZONE_KEY:
+        return f"edgectl site timezone {site} ZONE"
+    return f"edgectl site set {site} {key}=VALUE"
+
+
+def keys_from_site(*tables: Mapping[str, ValueTable]) -> frozenset[str]:
+    """Return the keys in these tables whose texts are in the sites' records."""
+    return frozenset(key for each in tables for key, table in each.items() if table.is_from_site)
+
+
+def site_keys(workload: Workload) -> frozenset[str]:
+    """Return all keys that a workload takes from the sites' records."""
+    for_backup = workload.backup.value_tables if workload.backup else {}
+    return container_keys(workload) | keys_from_site(workload.site_values, for_backup)
+
+
+def container_keys(workload: Workload) -> frozenset[str]:
+    """Return the keys from the sites' records in a workload's env and files, at any site."""
+    return keys_from_site(workload.value_tables, *(each.value_tables for each in workload.held))
+
+
+def templated_settings(workload: Workload) -> Iterator[Settings]:
+    """Yield those of a workload's per-site settings that have a placeholder."""
+    single = (workload.hours, workload.run, workload.backup)
+    settings: tuple[Settings | None, ...] = (*workload.alerts.values(), *workload.collect, *single)
+    return (each for each in settings if each and each.templates)
+
+
 def _select_text(key: str, table: ValueTable, device: LabelledDevice) -> str | None:
+    if table.is_from_site:
+        return device.labels.get(key, device.site_values.get(key))
     text = table.node.get(device.name, table.for_site(device.site))
     return device.labels.get(key, table.default) if text is None else text
 
@@ -116,46 +194,48 @@ def with_site_program(workload: Workload, site: str) -> Workload:
     return workload.with_program(workload.held_program(site)) if workload.held else workload
 
 
-def setting_values(workload: Workload, site: str) -> dict[str, str]:
-    """Return a site's value for each ``@{key}`` in a workload's per-site settings.
+def site_texts(
+    tables: Mapping[str, ValueTable], site: str, own: SiteValues = frozendict()
+) -> dict[str, str]:
+    """Return each placeholder's value at a site: its own, its override, or else the default.
 
-    These settings are its alert limits, hours, schedule and the time zones of ``collect``.
+    A key without a value is left out.
     """
-    return site_texts(workload.site_values, site)
+    texts = {}
+    for key, table in tables.items():
+        text = own.get(key) if table.is_from_site else table.for_site(site)
+        if (text := table.default if text is None else text) is not None:
+            texts[key] = text
+    return texts
 
 
-def site_texts(tables: Mapping[str, ValueTable], site: str) -> dict[str, str]:
-    """Return each placeholder's value at a site: the site's override, or else the default."""
-    texts = ((key, table.for_site(site)) for key, table in tables.items())
-    return {key: (tables[key].default or "") if text is None else text for key, text in texts}
-
-
-def workload_at_site(workload: Workload, site: str) -> Workload:
-    """Return a workload with the settings that apply at one site.
+def workload_at_site(workload: Workload, site: str, own: SiteValues = frozendict()) -> Workload:
+    """Return a workload with the settings that apply at a site whose record has the values ``own``.
 
     If `edgectl rollout hold` keeps the site on an earlier revision, the workload gets that
     revision's image and container settings. The site's values replace ``@{key}`` in alert limits,
-    ``collect``, ``hours`` and the schedule. Placeholders in env and files are left for
+    ``collect``, ``hours`` and the schedules. Placeholders in env and files are left for
     `workload_on_device`.
     """
     workload = with_site_program(workload, site)
     if not workload.site_values:
         return workload
-    texts = setting_values(workload, site)
+    texts = site_texts(workload.site_values, site, own)
     return replace(
         workload,
         alerts={name: fill_in_settings(rule, texts) for name, rule in workload.alerts.items()},
         collect=tuple(fill_in_settings(entry, texts) for entry in workload.collect),
         hours=workload.hours and fill_in_settings(workload.hours, texts),
         run=workload.run and fill_in_settings(workload.run, texts),
+        backup=workload.backup and fill_in_settings(workload.backup, texts),
         site_values={},
     )
 
 
-def fill_in_settings[SettingsT: (AlertRule, Collect, Hours, Run)](
+def fill_in_settings[SettingsT: (AlertRule, Backup, Collect, Hours, Run)](
     settings: SettingsT, texts: Mapping[str, str]
 ) -> SettingsT:
-    """Return an alert rule, ``collect`` entry, hours or schedule with its placeholders filled in.
+    """Return one of a workload's per-site settings with its placeholders filled in.
 
     ``settings.templates`` has the original text of each field that contains a ``@{key}``, and
     ``texts`` has each key's value. If a result is invalid, all fields keep their defaults.
@@ -163,9 +243,7 @@ def fill_in_settings[SettingsT: (AlertRule, Collect, Hours, Run)](
     return replace(settings, templates={}, **fill_in_fields(settings.templates, texts))
 
 
-def fill_in_fields[FieldT: str](
-    templates: Mapping[FieldT, str], texts: Mapping[str, str]
-) -> dict[str, object]:
+def fill_in_fields(templates: Mapping[Any, str], texts: Mapping[str, str]) -> dict[str, object]:
     """Fill in the ``@{key}`` placeholders of several fields, and parse each to the field's type.
 
     ``templates`` maps field names to their texts, and ``texts`` maps keys to their values. The
@@ -182,7 +260,7 @@ def fill_in_fields[FieldT: str](
 
 def workload_on_device(workload: Workload, device: LabelledDevice) -> Workload:
     """Return a workload as a device runs it, without the values of other devices."""
-    workload = workload_at_site(workload, device.site)
+    workload = workload_at_site(workload, device.site, device.site_values)
     return substitute_workload_labels(workload, device_values(workload, device))
 
 

@@ -385,6 +385,8 @@ class ValueTable(Value, frozen=True, gc=True, dict=True):
         Since(14, called="a pattern in [values.site]"),
     ] = {}
     """The texts of the sites that `site` lacks. All patterns that match one site agree."""
+    is_from_site: Annotated[bool, Since(15, called="a site's own values")] = False
+    """Whether the manifest lacks the key, so that each site's record has its text."""
 
     def for_site(self, site: str) -> str | None:
         """Return this placeholder's value for one site, or None if the site has no override.
@@ -422,6 +424,18 @@ class ValueTable(Value, frozen=True, gc=True, dict=True):
         return hash(self._encoded)
 
 
+def _takes_site_values(part: Workload | HeldProgram | Backup) -> bool:
+    tables = (*part.value_tables.values(), *getattr(part, "site_values", {}).values())
+    return any(each.is_from_site for each in tables)
+
+
+ValueTables = Annotated[
+    dict[Short, ValueTable],
+    Meta(max_length=64),
+    # The search for a document's schema version does not look into dictionaries.
+    Since(15, called="a site's own values", when=_takes_site_values),
+]
+
 BACKUP_REPOSITORY_VARIABLE = "RESTIC_REPOSITORY"
 BACKUP_PASSWORD_FILE = "/run/secrets/restic-password"  # noqa: S105 - a path
 BACKUP_KEEP_MAX = 3650 * 86_400.0
@@ -451,11 +465,15 @@ class Backup(Value, frozen=True):
     files: Annotated[dict[Text, FileText], Meta(max_length=64)] = {}
     calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256)] = ()
     values: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
-    value_tables: Annotated[dict[Short, ValueTable], Meta(max_length=64)] = {}
+    value_tables: ValueTables = {}
     exclude: Annotated[
         tuple[Text, ...], Meta(max_length=64), Since(14, called="backup.exclude")
     ] = ()
     """What is not saved: volumes, host folders, and paths that begin with a volume's name."""
+    templates: Annotated[
+        dict[Literal["zone"], Short], Since(15, called="values in backup.zone")
+    ] = {}
+    """Field → its text with placeholders. The field itself is filled in with the defaults."""
 
 
 HELD_PROGRAMS_MAX = 8
@@ -485,7 +503,7 @@ class HeldProgram(Value, frozen=True):
     stop_signal: Short = ""
     health: Health | None = None
     values: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
-    value_tables: Annotated[dict[Short, ValueTable], Meta(max_length=64)] = {}
+    value_tables: ValueTables = {}
     image_mounts: Annotated[dict[Text, ImageMount], Meta(max_length=MAX_MOUNTS), IMAGE_MOUNTS] = {}
 
 
@@ -646,22 +664,21 @@ class Workload(Value, frozen=True):
         dict[Name, SecretSplit], Meta(max_length=64), Since(12, called="[secret]")
     ] = {}
     """The entries of `secrets` that have a value for each site or device."""
-    value_tables: Annotated[
-        dict[Short, ValueTable], Meta(max_length=64), Since(12, called="[values]")
-    ] = {}
-    """The entries of the manifest's ``[values]`` that the placeholders use."""
+    value_tables: Annotated[ValueTables, Since(12, called="[values]")] = {}
+    """The entries of ``[values]`` and of the sites' records that the placeholders use."""
     collect: Annotated[tuple[Collect, ...], Meta(max_length=16), Since(12), KEEPS_CONTAINER] = ()
     alerts: Annotated[dict[Name, AlertRule], Meta(max_length=64), Since(12), KEEPS_CONTAINER] = {}
     stale_after: Annotated[Seconds, Since(12), KEEPS_CONTAINER] = DEFAULT_STALE_AFTER
     """Seconds for which a reading counts as the current value of its series."""
     backup: Annotated[Backup | None, Since(13), KEEPS_CONTAINER] = None
     site_values: Annotated[
-        dict[Short, ValueTable],
-        Meta(max_length=64),
-        Since(13, called="values in alerts or hours"),
-        KEEPS_CONTAINER,
+        ValueTables, Since(13, called="values in alerts or hours"), KEEPS_CONTAINER
     ] = {}
-    """The entries of ``[values]`` in `alerts`, `collect`, `hours` and `run`, with defaults."""
+    """The values in `alerts`, `collect`, `hours`, `run` and the zone of `backup`.
+
+    It also has the keys that the update window takes from the sites' records, so that a site which
+    lacks one is reported in the same way.
+    """
     held: Annotated[
         tuple[HeldProgram, ...],
         Meta(max_length=HELD_PROGRAMS_MAX),

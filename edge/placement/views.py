@@ -39,6 +39,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     site: SiteName
     labels: Mapping[str, str] = msgspec.field(default_factory=dict)
     """The labels set by operators, plus the ``fact.*`` labels derived from the hardware."""
+    site_values: Mapping[str, str] = {}
+    """The values in the record of the device's site."""
     scheduling: Scheduling = "active"
     ready: bool = True
     """Whether the device may run workloads; False while it awaits an operator's approval."""

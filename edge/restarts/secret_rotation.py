@@ -1,4 +1,8 @@
-"""Rules for secret rotation that devices, the hub and `edgectl` share."""
+"""Rules for secret rotation that devices, the hub and `edgectl` share.
+
+A changed value in a site's record spreads in the same way. Among the names of secrets, its name is
+its placeholder, such as ``@{port}``.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Literal
@@ -6,7 +10,7 @@ from typing import Literal
 from msgspec.structs import replace
 
 from edge.documents import Deployment
-from edge.model import Workload, conditions
+from edge.model import Workload, conditions, substitution
 from edge.model.conditions import HasConditions
 from edge.secrets import secret_files, secret_values
 
@@ -24,11 +28,26 @@ REASON_PREFIXES: Mapping[RotationState, str] = {
     "failed": "secret rotation failed: ",
 }
 """The hub parses these if a shortened report has no conditions, so they must not change."""
+VALUE_REASON_PREFIXES: Mapping[RotationState, str] = {
+    "waiting": "value change pending: ",
+    "baking": "value change in progress: ",
+    "failed": "value change failed: ",
+}
 
 
-def format_reason(state: RotationState, *details: str) -> str:
-    """Return the status reason of a replica in this rotation state."""
-    return REASON_PREFIXES[state] + "; ".join(filter(None, details))
+def format_reason(state: RotationState, *details: str, is_value: bool = False) -> str:
+    """Return the status reason of a replica in this state; ``is_value`` is for a site's value."""
+    prefixes = VALUE_REASON_PREFIXES if is_value else REASON_PREFIXES
+    return prefixes[state] + "; ".join(filter(None, details))
+
+
+def value_name(key: str) -> str:
+    return f"@{{{key}}}"
+
+
+def keys_in(names: Iterable[str]) -> list[str]:
+    """Return the keys of the sites' values among these names."""
+    return sorted(name[2:-1] for name in names if name.startswith("@{"))
 
 
 def reported_state(replica: HasConditions) -> RotationState | None:
@@ -50,20 +69,25 @@ def lacks_spare_copy(replica: HasConditions) -> bool:
 
 
 def failed_secrets(replica: HasConditions) -> list[str]:
-    """Return the full names of the secrets with whose new values a replica fails."""
+    """Return the full names of the secrets with whose new values a replica fails.
+
+    A site's values are listed in every state.
+    """
     return conditions.find_value(replica, conditions.ROTATION, "secrets").split()
 
 
 def isolated_site(failures: Iterable[tuple[str, HasConditions]]) -> str | None:
     """Return the site at which alone a rotation stops, given each failed replica with its site.
 
-    Values that belong to one site or device say nothing about the others. A second failing site
-    suggests a common mistake, which must not reach every site.
+    Secrets that belong to one site or device say nothing about the others. A second failing site
+    suggests a common mistake, which must not reach every site. A value of a site's record stops all
+    sites, because one import can have the same mistake in every row.
     """
     sites = set()
     for site, replica in failures:
         names = failed_secrets(replica)
-        if not names or any(secret_values.secret_of(name) == name for name in names):
+        is_shared = any(secret_values.secret_of(name) == name for name in names)
+        if not names or is_shared or keys_in(names):
             return None
         sites.add(site)
     return sites.pop() if len(sites) == 1 else None
@@ -75,10 +99,16 @@ def is_staged(deployment: Deployment | None) -> bool:
     return rollout is not None and rollout.strategy != "all-at-once"
 
 
+def paces_values(deployment: Deployment) -> bool:
+    """Return whether a changed value goes to one site first; it does without ``[rollout]`` too."""
+    return (deployment.rollout is None or is_staged(deployment)) and bool(value_keys(deployment))
+
+
 def is_by_site(deployment: Deployment) -> bool:
     """Return whether a rotation goes site by site, so that a server's clients follow it at once."""
     has_site_waves = deployment.rollout is not None and deployment.rollout.waves_by == "site"
-    return has_site_waves or any("site" in e.secrets_per.values() for e in deployment.workloads)
+    has_site_secrets = any("site" in e.secrets_per.values() for e in deployment.workloads)
+    return has_site_waves or has_site_secrets or bool(value_keys(deployment))
 
 
 def bake_time(deployment: Deployment | None) -> float:
@@ -97,6 +127,20 @@ def services_with_secrets(deployment: Deployment) -> dict[str, Workload]:
     """Return the workloads that rotation affects, by name. A job reads its secrets at each run."""
     workloads = (secret_files.without_seeds(each) for each in deployment.workloads if each.secrets)
     return {e.name: replace(e, backup=None) for e in workloads if e.secrets and not e.run}
+
+
+def value_keys(deployment: Deployment) -> dict[str, frozenset[str]]:
+    """Return the keys that each service's container takes from its site's record, by workload."""
+    keys = {e.name: substitution.container_keys(e) for e in deployment.workloads if not e.run}
+    return {name: own for name, own in keys.items() if own}
+
+
+def rotating_names(deployment: Deployment) -> dict[str, frozenset[str]]:
+    """Return the short names of the secrets and the site's values that each service uses."""
+    names = {name: frozenset(e.secrets) for name, e in services_with_secrets(deployment).items()}
+    for name, keys in value_keys(deployment).items():
+        names[name] = names.get(name, frozenset()).union(map(value_name, keys))
+    return names
 
 
 def recreates_container(workload: Workload) -> bool:

@@ -22,13 +22,12 @@ lazy import zoneinfo
 from msgspec.structs import replace
 
 from edge.model import substitution
-from edge.rollout import crontab
 from edge.rollout.shapes import WHOLE, Window
 from edge.rollout.waves import lot
-from edge.util.units import DAY
+from edge.util import crontab
 
-LASTS_MIN = 60.0  # crontab counts minutes
-LASTS_MAX = 31 * DAY
+LASTS_MIN = substitution.LASTS_MIN
+LASTS_MAX = substitution.LASTS_MAX
 YEARS_MAX = 41
 """How many years ahead to search for a cron match.
 
@@ -43,12 +42,15 @@ class Period(NamedTuple):
     closes_at: float
 
 
-def at_site(window: Window, site: str) -> Window:
-    """Return the update window of one site."""
+def at_site(window: Window, site: str, own: substitution.SiteValues = frozendict()) -> Window:
+    """Return the update window of a site whose record has the values ``own``.
+
+    Without valid values, the window has no time zone, and so stays closed.
+    """
     if not window.templates:
         return window
-    texts = substitution.site_texts(window.values, site)
-    fields = substitution.fill_in_fields(window.templates, texts)
+    texts = substitution.site_texts(window.values, site, own)
+    fields = substitution.fill_in_fields(window.templates, texts) or {"zone": ""}
     return replace(window, templates={}, values={}, **fields)
 
 

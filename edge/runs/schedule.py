@@ -16,9 +16,10 @@ from itertools import islice, pairwise
 from msgspec import Struct
 
 from edge.model import Run
-from edge.rollout import crontab, windows
+from edge.rollout import windows
 from edge.rollout.shapes import WHOLE
 from edge.rollout.waves import lot
+from edge.util import crontab
 
 MINUTES_PER_DAY = 24 * 60
 MISSED_RUNS_MAX = 1_000

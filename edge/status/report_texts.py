@@ -85,11 +85,12 @@ def _parse_reason(reason: str, failure: str) -> tuple[Condition, ...]:
 
 
 def _parse_rotation(reason: str) -> Condition | None:
+    reason = re.sub(r"^value change ", "secret rotation ", reason)
     state = next((e for e, prefix in _ROTATION_PREFIXES.items() if reason.startswith(prefix)), "")
     if state != "failed":
         return conditions.create(conditions.ROTATION, state) if state else None
     listed = reason.partition("with the new value of ")[2].partition(":")[0]
-    secrets = " ".join(name for name in listed.split(", ") if "/" in name)
+    secrets = " ".join(name for name in listed.split(", ") if "/" in name or "@{" in name)
     return conditions.create(conditions.ROTATION, state, secrets=secrets)
 
 

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
+from edge.model import substitution
 from edge.restarts import secret_rotation as rules
 from edge.restarts.busy import is_protected
 from edge.secrets import secret_values
@@ -34,6 +35,12 @@ class RotationProgress(Struct, frozen=True, kw_only=True):
         return rules.isolated_site((each.site, each) for each in self.failed)
 
     @property
+    def changes_values(self) -> bool:
+        """Return whether a value of a site's record is changing, and not only secrets."""
+        rows = self.failed or (*self.pending, *self.offline)
+        return any(rules.keys_in(rules.failed_secrets(each)) for each in rows)
+
+    @property
     def summary(self) -> str:
         if self.failed:
             broken = join_truncated(map(label, self.failed))
@@ -42,12 +49,17 @@ class RotationProgress(Struct, frozen=True, kw_only=True):
             count = sum(each.rotation == "waiting" for each in stopped)
             where = f" at {site} only" if site else ""
             kept = f"; the old value stays on {pluralise(count, 'replica')}" if count else ""
-            return f"secret rotation stopped{where}: the new value breaks {broken}{kept}"
+            noun = "value change" if self.changes_values else "secret rotation"
+            return f"{noun} stopped{where}: the new value breaks {broken}{kept}"
         total = len(self.pending) + len(self.offline) + len(self.current)
-        return f"rotating secrets, {len(self.current)} of {total} replicas done"
+        activity = "changing values" if self.changes_values else "rotating secrets"
+        return f"{activity}, {len(self.current)} of {total} replicas done"
 
     @property
     def advice(self) -> str:
+        for row in self.failed:
+            if keys := rules.keys_in(rules.failed_secrets(row)):
+                return f"{substitution.set_command(row.site, keys[0])}, with a working value"
         names = {name for each in self.failed for name in rules.failed_secrets(each)}
         name = names.pop() if len(names) == 1 else f"{self.deployment}/NAME"
         return f"{secret_values.set_command(name)}, with a working value"

@@ -6,7 +6,7 @@ from functools import lru_cache
 from msgspec.structs import replace
 
 from edge.api.nodes import ReplicaRow
-from edge.model import Run, conditions
+from edge.model import Run, conditions, substitution
 from edge.model.backup_status import BackupStatus
 from edge.names import NodeName
 from edge.placement import data_moves, leaders
@@ -51,7 +51,9 @@ def _with_backup(
     names = sorted(data_moves.backed_up_volumes(deployment, workload)) or status.volumes
     known = (newest.get(backup_records.volume_key(slot, name), unreported) for name in names)
     oldest = min(known, key=lambda each: each.at, default=unreported)
-    stale_at = _stale_at(workload.backup.at, workload.backup.zone, oldest.at // MINUTE * MINUTE)
+    texts = substitution.site_texts(workload.site_values, device.site, device.site_values)
+    backup = substitution.fill_in_settings(workload.backup, texts)
+    stale_at = _stale_at(backup.at, backup.zone, oldest.at // MINUTE * MINUTE)
     condition = conditions.create(
         conditions.BACKUP,
         "stored" if oldest.record else "none",

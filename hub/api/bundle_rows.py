@@ -127,7 +127,7 @@ def _batches(state: HubState, status: DeviceStatus) -> Iterator[Batch]:
     names |= {each.deployment for each in status.replicas}
     names |= {each.split("/")[1] for each in held if each.startswith(("deployment/", "secret/"))}
     plan = state.ledger.plans.get(status.site)
-    streams = kinds.streams_for("fleet")
+    streams = [*kinds.streams_for("fleet"), f"record/{status.site}"]
     streams += site_messages.plan_document_names(state.ledger, plan) if plan else ()
     streams += kinds.with_site_stops((f"deployment/{e}" for e in sorted(names)), status.site)
     needed = messages.prepend_rollback_revisions(cache, _cached(state, dict.fromkeys(streams)))

@@ -25,6 +25,7 @@ from edge.documents import (
     Revocation,
     Secret,
     Session,
+    SiteRecord,
     SiteStop,
     Tombstone,
     Trust,
@@ -50,6 +51,7 @@ KINDS_TRIGGERING_SCHEDULING = (
     Deployment,
     Tombstone,
     Control,
+    SiteRecord,
     SiteStop,
     Node,
     Secret,
@@ -282,10 +284,11 @@ def _recipients(state: HubState, stream: str) -> Iterable[str]:
         if site == ALL_SITES:
             return _holders(state, f"deployment/{deployment}")
         return (name for name, device in ledger.names.items() if ledger.site_of(device) == site)
+    is_for_site = kind and (kind.recipients == "site" or SiteRecord in kind.types)
     match kind.recipients if kind else None:
         case "fleet":
             return ledger.names
-        case "site" if subject in ledger.plans:
+        case _ if is_for_site and subject in ledger.plans:
             return (each.name for each in ledger.plans[subject].members)
         case "device" if subject in ledger.members:
             return (ledger.members[subject].member.name,)

@@ -138,6 +138,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
         _bundle(
             *_types_for("device"),
             *_types_for("fleet"),
+            documents.SiteRecord,
             documents.Deployment,
             documents.Tombstone,
             documents.Control,

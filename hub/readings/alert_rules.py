@@ -49,7 +49,7 @@ class RuleLookup:
             return None
         revision = self._state.cache.history.deployment(deployment, version) or target
         workload = revision.workloads_by_name.get(name)
-        return workload and workload_at_site(workload, site)
+        return workload and workload_at_site(workload, site, self._state.ledger.site_values(site))
 
     def is_stopped(self, deployment: str, name: str) -> bool:
         target = self._targets[deployment]

@@ -31,7 +31,7 @@ class WindowTimes(Struct, kw_only=True):
         if self.rollout.window is None or unit.is_first_start_on_device or unit.is_unaffected:
             return self.now
         if unit.site not in self._by_site:
-            window = windows.at_site(self.rollout.window, unit.site)
+            window = windows.at_site(self.rollout.window, unit.site, unit.site_values)
             self._by_site[unit.site] = (window, self._opening(window))
         window, opening = self._by_site[unit.site]
         if opening is None:

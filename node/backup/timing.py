@@ -2,8 +2,9 @@
 
 from edge.model import Run
 from edge.model.workloads import Backup
-from edge.rollout import crontab, windows
+from edge.rollout import windows
 from edge.runs import schedule
+from edge.util import crontab
 
 SPREAD_MAX = 3600.0
 """The sites' runs start within this time, or within a quarter of the schedule's interval."""

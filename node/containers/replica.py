@@ -90,6 +90,10 @@ class Replica(Struct, frozen=True, kw_only=True):
     """A digest of the names and versions of the replica's secrets, or "" if it has none."""
     secret_versions: Mapping[str, int] = {}
     """The version to use of each secret, by full name; empty for the newest versions."""
+    site_values: Mapping[str, str] = {}
+    """The values of the site's record that the container uses, by key."""
+    template: Workload | None = None
+    """With `site_values`: the workload with its placeholders, for filling in earlier values."""
     holds: tuple[Blocker, ...] = ()
     """Missing labels and secrets, and a site's stop; `node.reconcile.holds` adds the others."""
     held_at: int = 0

@@ -46,7 +46,9 @@ def build_replicas(
         if deployment is None or workload is None:
             continue
         held_at = 0
+        value_hold = None
         if device is not None:
+            value_hold = _missing_value_hold(workload, device)
             held_at = deployment.held_sites.get(device.site, 0) if workload.held else 0
             workload = localise_workload(workload, device)
         hold = missing_secret_hold(place.deployment, workload, secret_versions)
@@ -62,7 +64,7 @@ def build_replicas(
             workload=workload,
             term=place.term,
             secrets=_digest({name: secret_versions.get(name, 0) for name in names}),
-            holds=(hold,) if hold else (),
+            holds=tuple(filter(None, (value_hold, hold))),
             held_at=held_at,
             fills_volume=workload.name in seeding,
             ended=0 if workload.name in seeding else place.ended,
@@ -74,13 +76,13 @@ def build_replicas(
             inputs=_steps_before(workload, deployment),
             seeds=_seeds(workload, deployment),
         )
-        result.append(replica)
+        result.append(_with_values(replica, device) if device and not value_hold else replica)
     return tuple(result)
 
 
 def localise_workload(workload: Workload, device: LocalDevice) -> Workload:
     """Return a workload with the program, settings and secrets for a device and its site."""
-    workload = substitution.workload_at_site(workload, device.site)
+    workload = substitution.workload_at_site(workload, device.site, device.site_values)
     return secret_values.resolve_secrets(workload, device.site, device.name)
 
 
@@ -118,23 +120,41 @@ def _steps_before(workload: Workload, deployment: Deployment) -> tuple[str, ...]
     return tuple(each.workload for each in dependencies.job_dependencies(workload, jobs))
 
 
-def substitute_labels(replicas: Iterable[Replica], status: LocalDevice) -> tuple[Replica, ...]:
-    """Replace placeholders in the replicas with this device's values."""
-    return tuple(_with_values(each, status) if each.workload.values else each for each in replicas)
+def _missing_value_hold(workload: Workload, device: LocalDevice) -> Blocker | None:
+    """Return a hold that blocks a workload's start if a label or value is missing.
+
+    Scheduling required them, so the device's copy of their document is damaged or outdated.
+    """
+    program = substitution.with_site_program(workload, device.site)
+    if missing := substitution.missing_label(program, device.labels):
+        return Blocker("label", "blocks start", f"label {missing} is missing on this device")
+    if missing := substitution.missing_value(workload, device):
+        reason = substitution.describe_missing_value(workload, missing, device)
+        return Blocker("label", "blocks start", reason)
+    return None
 
 
 def _with_values(replica: Replica, status: LocalDevice) -> Replica:
-    """Fill in a replica's placeholders; make the replica wait if a label or value is missing.
+    """Fill in the placeholders of a replica's container with this device's values."""
+    template = replica.workload
+    if not template.values:
+        return replica
+    keys = substitution.keys_from_site(template.value_tables) - status.labels.keys()
+    return replace(
+        replica,
+        workload=substitution.workload_on_device(template, status),
+        site_values={key: status.site_values[key] for key in sorted(keys)},
+        template=template if keys else None,
+    )
 
-    Scheduling required them, so a missing one means that the device's stored labels were damaged.
-    """
-    if missing := substitution.missing_label(replica.workload, status.labels):
-        hold = Blocker("label", "blocks start", f"label {missing} is missing on this device")
-        return replace(replica, holds=(hold, *replica.holds))
-    if missing := substitution.missing_value(replica.workload, status):
-        reason = substitution.describe_missing_value(missing, status.site)
-        return replace(replica, holds=(Blocker("label", "blocks start", reason), *replica.holds))
-    return replace(replica, workload=substitution.workload_on_device(replica.workload, status))
+
+def with_site_values(replica: Replica, values: Mapping[str, str], device: LocalDevice) -> Replica:
+    """Return a replica whose container has other texts for its `Replica.site_values`."""
+    if replica.template is None or values == replica.site_values:
+        return replica
+    filled = substitution.workload_on_device(replica.template, replace(device, site_values=values))
+    workload = replace(replica.workload, env=filled.env, files=filled.files)
+    return replace(replica, workload=workload, site_values=values)
 
 
 def with_site_stops(replicas: Iterable[Replica], stops: Collection[SiteStop]) -> Iterator[Replica]:

@@ -6,6 +6,7 @@ If its state cannot be saved or is lost, replicas get the newest values after a 
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
 from msgspec import Struct, field
 
@@ -59,22 +60,22 @@ class SecretRotator(Struct, kw_only=True):
 
         A blue replica follows its green one, because the two may share a container.
         """
-        services = {e.slot: e for e in replicas if e.workload.secrets and not e.workload.run}
+        services = {e.slot: e for e in replicas if _rotates(e)}
         others = {each.slot for each in replicas} - services.keys()
         self.rotation.keep_only(self.agent.assigned.keys() - others)
-        stored = self.agent.device.secret_versions() if services else {}
-        newest = [_with_versions(each, stored) for each in services.values()]
+        stored = self._newest_versions() if services else {}
+        newest = [self._with_versions(each, stored) for each in services.values()]
         self._request_restarts(newest)
         self._protect_copies(newest)
         if not services:
             return blues, replicas
         for replica in newest:
-            if replica.secret_versions:
+            if _versions(replica):
                 self._select_versions(replica, containers, digests)
 
         def pinned(replica: Replica) -> Replica:
             pin = self.rotation.pins.get(replica.slot)
-            return _with_versions(replica, stored | pin.in_use) if pin else replica
+            return self._with_versions(replica, stored | pin.in_use) if pin else replica
 
         return tuple(map(pinned, blues)), tuple(map(pinned, replicas))
 
@@ -95,7 +96,7 @@ class SecretRotator(Struct, kw_only=True):
                 _sample(e, self._as_evidence(statuses[e.slot]), observed, plan, probes)
                 for e in services
             ]
-            newest = agent.device.secret_versions()
+            newest = self._newest_versions()
             self.rotation.advance(samples, agent.ledger.site_revisions, newest, now)
         if self.rotation.pins == self._announced:
             with suppress(StoreError):  # already reported
@@ -110,8 +111,23 @@ class SecretRotator(Struct, kw_only=True):
 
     def annotate(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
         """Return the statuses with each replica's rotation state in its reason."""
-        newest = self.agent.device.secret_versions()
+        newest = self._newest_versions()
         return tuple(self.rotation.annotate(each, newest) for each in statuses)
+
+    def _newest_versions(self) -> dict[str, int | str]:
+        values = self.agent.device_status().site_values
+        texts = {rules.value_name(key): text for key, text in values.items()}
+        return {**self.agent.device.secret_versions(), **texts}
+
+    def _with_versions(self, replica: Replica, available: SecretVersions) -> Replica:
+        """Return a replica with these values, and with these secrets unless one is missing."""
+        if replica.site_values:
+            texts = {key: str(available[rules.value_name(key)]) for key in replica.site_values}
+            replica = desired_replicas.with_site_values(replica, texts, self.agent.device_status())
+        names = desired_replicas.secret_names(replica.deployment, replica.workload)
+        if not all(name in available for name in names):
+            return replica
+        return desired_replicas.with_secret_versions(replica, {e: int(available[e]) for e in names})
 
     def _as_evidence(self, status: ReplicaStatus) -> ReplicaStatus:
         return leader_updates.as_evidence(status, self.agent.site_decision.leaders)
@@ -147,23 +163,30 @@ class SecretRotator(Struct, kw_only=True):
         self.agent.copy_rotations = dict.fromkeys(baking, "baking")
         self.agent.copy_rotations |= dict.fromkeys(waiting, "waiting")
 
-    def _restarting_values(self, newest: Replica) -> list[tuple[str, int]]:
-        """Return (name, version) of each changed secret for which a replica must restart.
+    def _restarting_values(self, newest: Replica) -> list[tuple[str, int | str]]:
+        """Return (name, version) of each changed secret or value for which a replica must restart.
 
         The result is empty if the replica has failed with its current value. The new value is then
         a correction, which nothing may delay.
         """
         pin = self.rotation.pins.get(newest.slot)
-        if pin is None or pin.problem or not rules.recreates_container(newest.workload):
+        if pin is None or pin.problem:
             return []
-        versions = newest.secret_versions.items()
-        return [(name, e) for name, e in versions if pin.in_use.get(name, e) != e]
+        versions = _versions(newest)
+        changed = [(name, e) for name, e in versions.items() if pin.in_use.get(name, e) != e]
+        if not changed or self._spec(newest, versions | pin.in_use) == self._spec(newest, versions):
+            return []
+        return changed
+
+    def _spec(self, replica: Replica, versions: SecretVersions) -> str:
+        return container_spec.spec_digest(self._with_versions(replica, versions), self.host)
 
     def _must_ask(self, newest: Replica) -> bool:
         """Return whether a ``busy`` probe can delay a replica's restart for new secret values."""
         if not (changed := self._restarting_values(newest)) or self._is_stuck(newest):
             return False
-        if any(self.agent.ledger.is_emergency_secret(*each) for each in changed):
+        secrets = ((name, version) for name, version in changed if isinstance(version, int))
+        if any(self.agent.ledger.is_emergency_secret(*each) for each in secrets):
             return False
         revisions = self.agent.revisions.values()
         return restart_requests.is_protected(newest.deployment, newest.workload.name, revisions)
@@ -175,25 +198,23 @@ class SecretRotator(Struct, kw_only=True):
     def _select_versions(
         self, newest: Replica, containers: Iterable[Container], digests: Mapping[str, str]
     ) -> None:
-        def spec_with(versions: SecretVersions) -> str:
-            replica = desired_replicas.with_secret_versions(newest, versions)
-            return container_spec.spec_digest(replica, self.host)
-
         # An older release may have rotated it, and that must not be undone.
         own = (each for each in containers if each.slot == newest.slot and each.is_running)
-        is_rotated = any(digests.get(each.name) == newest.secrets for each in own)
+        is_rotated = not newest.site_values and any(
+            digests.get(each.name) == newest.secrets for each in own
+        )
         is_staged = rules.is_staged(self.agent.ledger.site_revisions.get(newest.deployment))
         can_wait = is_staged and not (is_rotated or self._is_stuck(newest))
-        self.rotation.select_versions(
-            newest.slot, newest.secret_versions, spec_with, can_wait=can_wait
-        )
+        spec_with = partial(self._spec, newest)
+        self.rotation.select_versions(newest.slot, _versions(newest), spec_with, can_wait=can_wait)
 
     def _save(self) -> None:
         pins = self.rotation.pins
         device = self.agent.device
         if pins != self._saved:
             # First, so that a full disk cannot keep a value that must be deleted.
-            in_use = {item for each in pins.values() for item in each.in_use.items()}
+            items = (item for each in pins.values() for item in each.in_use.items())
+            in_use = {(name, version) for name, version in items if isinstance(version, int)}
             pinned_secrets.keep_only(device.store, device.identity.device, in_use)
             device.store.state.save(STATE_FILE, pins)
             self._saved = dict(pins)
@@ -207,15 +228,17 @@ class SecretRotator(Struct, kw_only=True):
             if new.problem and not old.problem:
                 self.agent.emit_event("rotation failed", slot, new.problem)
             elif old.target and not new.target:
-                self.agent.emit_event("rotated", slot, "healthy with its new secret values")
+                self.agent.emit_event("rotated", slot, "healthy with its new values")
 
 
-def _with_versions(replica: Replica, available: SecretVersions) -> Replica:
-    """Return a replica with these versions of its secrets, or unchanged if it lacks one."""
-    names = desired_replicas.secret_names(replica.deployment, replica.workload)
-    if not all(name in available for name in names):
-        return replica
-    return desired_replicas.with_secret_versions(replica, {name: available[name] for name in names})
+def _rotates(replica: Replica) -> bool:
+    return bool(replica.workload.secrets or replica.site_values) and not replica.workload.run
+
+
+def _versions(replica: Replica) -> dict[str, int | str]:
+    """Return the secret versions and the site's values that a replica has been given."""
+    texts = {rules.value_name(key): text for key, text in replica.site_values.items()}
+    return {**replica.secret_versions, **texts}
 
 
 def _sample(
@@ -228,7 +251,7 @@ def _sample(
     record = plan.history[replica.key]
     probe = probes.get(record.process_key)
     own = (each for each in observed.snapshot.containers if each.process_key == record.process_key)
-    has_values = any(observed.secret_digests.get(each.name) == replica.secrets for each in own)
+    has_values = any(observed.secret_digests.get(each.name, "") == replica.secrets for each in own)
     return RotationSample(
         status=status,
         process_key=record.process_key,

@@ -176,6 +176,7 @@ class RolloutManager(Struct, kw_only=True):
         return RolloutGates(
             moved_here=moved_here,
             site=self._site,
+            site_values=self._ledger.site_values(self._site),
             proofs=self.proofs,
             controls=self._ledger.controls,
             emergencies=frozenset(
@@ -339,7 +340,9 @@ class RolloutManager(Struct, kw_only=True):
         """Return whether a device of this site has no update window, or an open one."""
         if rollout is None or rollout.window is None:
             return True
-        return revision_rules.is_site_window_open(rollout, self.verified_time(), node, self._site)
+        at = self.verified_time()
+        values = self._ledger.site_values(self._site)
+        return revision_rules.is_site_window_open(rollout, at, node, self._site, values)
 
     def verified_time(self) -> float | None:
         """Return the time for an update window, or None if the clock is not set.

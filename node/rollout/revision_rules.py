@@ -61,6 +61,7 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
 
     site: str = ""
     """The device's site, as an operator signed it."""
+    site_values: Mapping[str, str] = {}
     proofs: PeerHealthReports = field(default_factory=PeerHealthReports)
     controls: Mapping[str, Control] = field(default_factory=dict)
     """The operator's latest rollout command (promote or abort), by deployment name."""
@@ -259,15 +260,21 @@ def check_update(
 
 
 def _window_obstacle(newest: Deployment, gates: RolloutGates, node: str) -> Obstacle | None:
-    is_open = is_site_window_open(newest.rollout, gates.at, node, gates.site)
+    is_open = is_site_window_open(newest.rollout, gates.at, node, gates.site, gates.site_values)
     return None if is_open else Obstacle("window")
 
 
-def is_site_window_open(rollout: Rollout | None, at: float | None, node: str, site: str) -> bool:
+def is_site_window_open(
+    rollout: Rollout | None,
+    at: float | None,
+    node: str,
+    site: str,
+    site_values: Mapping[str, str] = frozendict(),
+) -> bool:
     """Return whether the update window of a device's site is open; True if there is none."""
     if rollout is None or rollout.window is None:
         return True
-    window = windows.at_site(rollout.window, site)
+    window = windows.at_site(rollout.window, site, site_values)
     return is_maintenance_window_open(window, at, spread_key(rollout, node, site))
 
 

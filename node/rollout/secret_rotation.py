@@ -8,6 +8,9 @@
 - A replica whose restart a ``busy`` probe delays keeps its values, and its place in the order.
 - A leader's copy that waits for a missing one loses its place, as its clients may need the values.
 
+The values of the site's record change in the same way. A value's text serves as its version, so a
+replica keeps the old one although the device stores only the newest record.
+
 The hub limits how many devices rotate at once (`hub.rollouts.secret_rotation`).
 """
 
@@ -22,12 +25,13 @@ from edge.model import ReplicaStatus, conditions
 from edge.names import deployment_of
 from edge.restarts import secret_rotation as rules
 from edge.rollout.health_timer import HealthTimer
+from edge.rollout.shapes import FIRST_DEVICE_ROLLOUT
 from edge.runs import dependencies
 from node.containers.replica import Blocker
 from node.rollout.failures import MAX_REASON_LENGTH
 
-SecretVersions = Mapping[str, int]
-"""A secret's full name → its version."""
+SecretVersions = Mapping[str, int | str]
+"""A secret's full name → its version, and the placeholder of a site's value → its text."""
 FAILURES_TO_REJECT = 2
 """Exits or failed health checks after which a value counts as broken, as for a new revision."""
 BAKE_POLL_INTERVAL = 1.0  # seconds; a passed probe does not wake the reconciler
@@ -41,17 +45,17 @@ DELAY_CONDITIONS = {
 class SecretPin(Struct, frozen=True, kw_only=True):
     """The secret versions of one replica. It is stored on disk."""
 
-    versions: dict[str, int]
+    versions: dict[str, int | str]
     """The versions that the replica last ran with successfully, or first started with."""
     spec: str = ""
     """The hash of the replica's container spec with these versions."""
-    target: dict[str, int] = {}
+    target: dict[str, int | str] = {}
     """The new versions that the replica is being tested with, if any."""
     problem: str = ""
     """Why the replica failed with the new versions, or ""."""
 
     @property
-    def in_use(self) -> dict[str, int]:
+    def in_use(self) -> dict[str, int | str]:
         return self.target or self.versions
 
 
@@ -161,7 +165,8 @@ class SecretRotation(Struct, kw_only=True):
         if outdated := _changed_names(pin.in_use, newest):
             text = f"still has the old value of {', '.join(outdated)}"
             delay = self.delays.get(status.slot)
-            status = _with_state(status, "waiting", text, delay.reason if delay else status.reason)
+            cause = delay.reason if delay else status.reason
+            status = _with_state(status, "waiting", outdated, text, cause)
             if delay and (code := DELAY_CONDITIONS.get(delay.code)):
                 return conditions.add(status, conditions.create(conditions.ROTATION, code))
             return status
@@ -170,8 +175,8 @@ class SecretRotation(Struct, kw_only=True):
         changed = _changed_names(pin.versions, pin.target)
         subject = f"with the new value of {', '.join(changed) or 'a secret'}"
         if pin.problem:
-            return _with_state(status, "failed", f"{subject}: {pin.problem}", secrets=changed)
-        return _with_state(status, "baking", f"checking health {subject}", status.reason)
+            return _with_state(status, "failed", changed, f"{subject}: {pin.problem}")
+        return _with_state(status, "baking", changed, f"checking health {subject}", status.reason)
 
     def _is_testing(self, slot: str) -> bool:
         return slot in self.pins and bool(self.pins[slot].target)
@@ -219,7 +224,7 @@ class SecretRotation(Struct, kw_only=True):
         is_healthy = status.healthy and sample.has_values and sample.probed_at is not None
         health = timer.health.observe(now, is_healthy=is_healthy, process=sample.process_key)
         if is_healthy:
-            check_at = health.since + rules.bake_time(deployment)
+            check_at = health.since + _bake_time(deployment, status.workload, pin)
             is_probed = (sample.probed_at or 0.0) > health.since
             if status.state == "ready" or (is_probed and now >= check_at):
                 self.pins[status.slot] = SecretPin(versions=pin.target)
@@ -237,11 +242,25 @@ class SecretRotation(Struct, kw_only=True):
         self._timers[status.slot] = replace(timer, health=health, check_at=check_at)
 
 
+def _bake_time(deployment: Deployment | None, workload: str, pin: SecretPin) -> float:
+    """Return the bake time. Without ``[rollout]``, a site's value is tested like a revision."""
+    is_value = rules.keys_in(_changed_names(pin.versions, pin.target))
+    is_unchecked = (
+        deployment and not deployment.rollout and workload in deployment.unchecked_services
+    )
+    if is_value and is_unchecked:
+        return FIRST_DEVICE_ROLLOUT.healthy_for
+    return rules.bake_time(deployment)
+
+
 def _with_state(
-    status: ReplicaStatus, state: rules.RotationState, *details: str, secrets: Iterable[str] = ()
+    status: ReplicaStatus, state: rules.RotationState, names: Collection[str], *details: str
 ) -> ReplicaStatus:
-    condition = conditions.create(conditions.ROTATION, state, secrets=" ".join(secrets))
-    return conditions.add(replace(status, reason=rules.format_reason(state, *details)), condition)
+    is_value = bool(rules.keys_in(names))
+    listed = " ".join(names) if is_value or state == "failed" else ""
+    condition = conditions.create(conditions.ROTATION, state, secrets=listed)
+    reason = rules.format_reason(state, *details, is_value=is_value)
+    return conditions.add(replace(status, reason=reason), condition)
 
 
 def _changed_names(old: SecretVersions, new: SecretVersions) -> list[str]:

@@ -5,7 +5,7 @@ import pytest
 from edge import manifest
 from edge.errors import ManifestError
 from edge.manifest import cron
-from edge.rollout import crontab
+from edge.util import crontab
 
 HEAD = 'name = "a"\n[workload.a]\nimage = "registry.example/a:1"\n'
 

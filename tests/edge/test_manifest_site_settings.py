@@ -206,7 +206,7 @@ def test_window_with_values_needs_schema_14_and_is_exported() -> None:
         ('day = "6"', 'day = "sat"', 'values.site."*-l2".day'),
         ('gap = "10m"', 'gap = "3h"', 'values.site."acme-*".gap'),
         ('hour = "23"', 'hour = "24"', "values.site.acme-l3.hour"),
-        ('lasts = "2h"', "", "rollout.window.lasts"),
+        ('lasts = "2h"', 'lasts = "2s"', "rollout.window.lasts"),
         ('"acme-*"', '"Acme*"', 'values.site."Acme*"'),
         ('spread = "@{gap}"', "templates = {}", "rollout.window.templates"),
     ],

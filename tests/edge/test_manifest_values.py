@@ -40,9 +40,8 @@ def signed(written):
 def on_device(revision, name="n1", site="s1", labels=()):
     place = a.place("shop/web.1")
     place = msgspec.structs.replace(place, slot=f"shop/web~{site}")
-    replicas = desired_replicas.build_replicas([place], {("shop", 1): revision}, {})
     status = LocalDevice(name=name, site=site, labels=dict(labels))
-    return desired_replicas.substitute_labels(replicas, status)[0]
+    return desired_replicas.build_replicas([place], {("shop", 1): revision}, {}, device=status)[0]
 
 
 @pytest.mark.parametrize(

@@ -94,6 +94,6 @@ def test_the_upgrade_document_never_needs_a_newer_schema():
     # These belong to a type that deployments share. Verification refuses an upgrade with any.
     refused = {"Rollout.waves_by", "Rollout.written_waves", "Wave.sites"}
     refused |= {"Rollout.fail_on", "Wave.hosts", "Wave.changed_hosts"}
-    refused |= {"Window.templates", "Window.values"}
+    refused |= {"Window.templates", "Window.values", "ValueTable.is_from_site"}
     refused |= {f"ValueTable.{each}" for each in ("default", "node", "site", "site_patterns")}
     assert {name.split()[0] for name, number in found.items() if number != 11} == refused

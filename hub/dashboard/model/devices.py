@@ -44,6 +44,7 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
     """When the hub, or a neighbour of a failed device, last heard from the device."""
     labels: Mapping[str, str]
     """The labels that the operator set."""
+    site_values: Mapping[str, str] = {}
     replicas: tuple[ReplicaSummary, ...] = ()
     """The replicas that are assigned to the device, or were assigned when it went down."""
     moved: tuple[ReplicaSummary, ...] = ()
@@ -177,6 +178,7 @@ def _summarise(
         reason=row.reason,
         since=device.last_seen,
         labels=device.labels,
+        site_values=device.site_values,
         replicas=tuple(assigned),
         moved=tuple(_moved(device, replicas)) if state == "dead" else (),
         version=device.agent_version,

@@ -50,5 +50,5 @@ def _values_on_device(workload: Workload, device: DeviceSummary) -> list[tuple[s
     """
     built_in = {substitution.SITE_LABEL, substitution.NODE_LABEL}
     program = substitution.device_values(workload, device)
-    settings = substitution.setting_values(workload, device.site)
+    settings = substitution.site_texts(workload.site_values, device.site, device.site_values)
     return [each for each in (*program.items(), *settings.items()) if each[0] not in built_in]

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.model import ReplicaStatus, conditions
+from edge.model import ReplicaStatus, conditions, substitution
 from edge.model.backup_status import RestorePermit
 from edge.model.conditions import FAILING_STATES
 from edge.model.replication import MAX_SYNC_INTERVAL
@@ -188,9 +188,13 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             return BackupInput()
         assignment = self.agent.ledger.assignment
         from_hub = (each.slot for each in (assignment.replicas if assignment else ()))
+        workload = spec.workloads[slot]
+        if workload.backup and workload.backup.templates:
+            device = self.agent.device_status()
+            workload = substitution.workload_at_site(workload, device.site, device.site_values)
         return BackupInput(
             slot=slot,
-            workload=spec.workloads[slot],
+            workload=workload,
             permit=self._restore_permit(slot),
             is_takeover=slot not in from_hub,
         )

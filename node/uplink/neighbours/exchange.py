@@ -85,7 +85,10 @@ class DocumentSync:
         return True
 
     def _stored_versions(self) -> messages.DocumentVersions:
-        return sync_server.documents_to_sync(self.agent.ledger, self.agent.device.store.missing)
+        agent = self.agent
+        versions = sync_server.documents_to_sync(agent.ledger, agent.device.store.missing)
+        # The hub withholds a changed record until this device's turn.
+        return tuple(e for e in versions if not (agent.has_uplink and e[0].startswith("record/")))
 
     def _bundle_for(self, device: str, request: ChunkRequest) -> bytes:
         """Return the requested signed documents, or b"" if the neighbour may not have them."""

@@ -77,7 +77,12 @@ def may_peer_fetch_document(neighbour: str, stream: str, ledger: Ledger) -> bool
 def _site_wide_streams(site: str) -> set[str]:
     """Return the names of the documents that all devices of a site share."""
     declared = (*kinds.streams_for("fleet"), *kinds.streams_for("site", site))
-    return {*kinds.TRUST_LISTS, f"plan/{site}", *filter(kinds.is_shared, declared)}
+    return {
+        *kinds.TRUST_LISTS,
+        f"plan/{site}",
+        f"record/{site}",
+        *filter(kinds.is_shared, declared),
+    }
 
 
 def build_document_batch(request: ChunkRequest, ledger: Ledger, read: DocumentReader) -> bytes:

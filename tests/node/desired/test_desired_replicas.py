@@ -80,11 +80,12 @@ def test_reuses_cached_revisions_and_drops_unused_ones():
 def test_substitutes_labels_and_waits_for_a_missing_one():
     workload = a.workload("web", env={"A": "@{table} @{site}"}, values=("site", "table"))
     stored = {("web", 1): deployment(workloads=(workload,))}
-    (replica,) = desired_replicas.build_replicas([a.place("web/web.1", 1)], stored, {})
+    places = [a.place("web/web.1", 1)]
     status = LocalDevice(name="n1", site="lab", labels={"table": "12"})
-    (actual,) = desired_replicas.substitute_labels([replica], status)
+    (actual,) = desired_replicas.build_replicas(places, stored, {}, device=status)
     assert (actual.workload.env, actual.waits_for) == ({"A": "12 lab"}, "")
-    (actual,) = desired_replicas.substitute_labels([replica], structs.replace(status, labels={}))
+    status = structs.replace(status, labels={})
+    (actual,) = desired_replicas.build_replicas(places, stored, {}, device=status)
     assert "label table is missing" in actual.waits_for
 
 

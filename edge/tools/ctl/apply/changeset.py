@@ -17,7 +17,14 @@ from edge.errors import ConfigError
 from edge.rollout import windows
 from edge.rollout.waves import spread_key
 from edge.status import rollout_status
-from edge.tools.ctl.apply import address_changes, fleet_file, site_changes, site_plan, voter_changes
+from edge.tools.ctl.apply import (
+    address_changes,
+    fleet_file,
+    site_changes,
+    site_plan,
+    value_changes,
+    voter_changes,
+)
 from edge.tools.ctl.apply.address_changes import AddressChange
 from edge.tools.ctl.apply.folder import ManifestFolder
 from edge.tools.ctl.apply.site_plan import SitePlan, WantedSettings
@@ -162,6 +169,8 @@ def _plan_sites(fleet: Fleet, listed: WantedSettings) -> tuple[SitePlan, tuple[A
                 wanted[site] = {**defaults, **wanted.get(site, {})}
     planned = site_changes.plan(fleet, wanted, can_create=True)
     site_changes.require_valid(planned)
+    records = value_changes.new_records(planned)
+    fleet.snapshot.planned_values = {site: each.texts for site, each in records.items()}
     changed = {each.site for each in planned.documents if isinstance(each, SiteNetwork)}
     unchanged = [site for site in wanted if "address" in wanted[site] and site not in changed]
     return planned, tuple(address_changes.not_in_effect(fleet, unchanged))
@@ -189,7 +198,7 @@ def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> boo
     return any(
         each.reason
         or windows.is_open(
-            windows.at_site(window, each.site),
+            windows.at_site(window, each.site, fleet.ledger.site_values(each.site)),
             fleet.now(),
             spread_key(settings, each.node, each.site),
         )

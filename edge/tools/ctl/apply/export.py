@@ -184,7 +184,8 @@ def _replicate(settings: Replicate) -> dict[str, Any]:
 
 
 def _backup(backup: Backup, names: Mapping[str, str], *, inherits_via_hub: bool) -> dict[str, Any]:
-    table = {k: v for k, v in msgspec.to_builtins(backup).items() if k not in KEYS_NOT_WRITTEN}
+    written = _with_templates(msgspec.to_builtins(backup))
+    table = {k: v for k, v in written.items() if k not in KEYS_NOT_WRITTEN}
     table["image"] = _image(backup.image)
     table["keep"] = revision_diff.format_retention(backup.keep)
     if names:

@@ -8,7 +8,7 @@ from edge.api.series import DEFAULT_ZONE
 from edge.documents import SiteNetwork, SiteRecord, SiteSettings
 from edge.errors import ConfigError, EdgeError
 from edge.health.rows import group_by_site
-from edge.tools.ctl.apply import address_changes, site_plan
+from edge.tools.ctl.apply import address_changes, site_plan, value_changes
 from edge.tools.ctl.apply.address_changes import AddressChange
 from edge.tools.ctl.apply.site_plan import PlanInput, SiteDocument, SitePlan, WantedSettings
 from edge.tools.ctl.fleet import sites
@@ -44,6 +44,8 @@ def plan(
     if is_reset:
         inputs = replace(inputs, is_reset=True)
     planned = site_plan.plan_sites(inputs, _with_unsigned_zones(fleet, wanted))
+    conflicts = value_changes.find_problems(fleet, planned)
+    planned = replace(planned, problems=(*planned.problems, *conflicts))
     if not planned.problems:
         check_hub_supports_documents(planned.documents, fleet.hub)
     return planned
@@ -111,8 +113,14 @@ def require_unchanged(fleet: Fleet, planned: SitePlan) -> None:
 def submit(fleet: Fleet, planned: SitePlan, timeout: float | None = None) -> None:
     """Sign a plan's documents, if it has any, and wait until the changes have taken effect."""
     require_valid(planned)
-    if not (documents := planned.documents):
-        return
+    if planned.documents:
+        _sign_and_submit(fleet, planned)
+    if error := await_changes(fleet, planned, timeout):
+        raise error
+
+
+def _sign_and_submit(fleet: Fleet, planned: SitePlan) -> None:
+    documents = planned.documents
     signed = [fleet.sign(each) for each in documents]  # first, as it may ask for a passphrase
     require_unchanged(fleet, planned)
     lost = {each.site for each in planned.changes if each.has_lost_network}
@@ -128,8 +136,6 @@ def submit(fleet: Fleet, planned: SitePlan, timeout: float | None = None) -> Non
         if was_sent and len(documents) > 1:
             fleet.ui.print_message("note: some changes may be stored; repeat the command to finish")
         raise
-    if error := await_changes(fleet, planned, timeout):
-        raise error
 
 
 def await_changes(
@@ -140,7 +146,8 @@ def await_changes(
     ``earlier`` are unchanged floating addresses to wait for as well.
     """
     addresses = (*address_changes.in_plan(planned), *earlier)
-    return address_changes.confirm_changes(fleet, addresses, timeout)
+    error = address_changes.confirm_changes(fleet, addresses, timeout)
+    return error or value_changes.await_spread(fleet, planned, timeout)
 
 
 def change(

@@ -139,7 +139,7 @@ def _build_record(
     hours = None
     if "opens" in settings and "lasts" in settings:
         hours = Hours(opens=settings["opens"], lasts=parse_seconds(settings["lasts"]), zone=zone)
-    return SiteRecord(
+    record = SiteRecord(
         fleet=inputs.ledger.fleet,
         site=site,
         version=inputs.next_version(f"record/{site}"),
@@ -149,6 +149,7 @@ def _build_record(
         values=select_values(settings),
         is_removed=is_removed,
     )
+    return record.succeeding(inputs.ledger.newest(SiteRecord).get(site))
 
 
 def _build_services(inputs: PlanInput, site: str, settings: Mapping[str, str]) -> SiteSettings:

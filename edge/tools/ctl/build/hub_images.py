@@ -94,6 +94,10 @@ def eligible_devices(
     workloads: Sequence[Workload], nodes: Iterable[NodeRow], labels: ExtraLabels
 ) -> list[NodeRow]:
     """Return the devices that have reported and may run all of these workloads."""
+    nodes = tuple(nodes)
+    known = {key for each in (*(e.labels for e in nodes), *labels.values()) for key in each}
+    # A placeholder that is no label takes a site's value, and so selects no devices.
+    workloads = [replace(e, values=tuple(known.intersection(e.values))) for e in workloads]
 
     def is_eligible(node: NodeRow) -> bool:
         own = {**node.labels, **labels.get(node.name, {})}

@@ -93,7 +93,7 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
         newest = fleet.snapshot.require_deployment(name)
         newest = fleet.ledger.scaled(newest)
         steps: list[RevisionStep] = [Update(deployment=newest)]
-        if secret_rotation.services_with_secrets(newest):
+        if secret_rotation.rotating_names(newest):
             steps.insert(0, Rotation(deployment=newest))
         if timeout is None and not outcome.has_staged_rollout(newest):
             timeout = math.inf

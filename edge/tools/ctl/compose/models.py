@@ -195,7 +195,7 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """The environment and ``.env`` variables that ``${NAME}`` can refer to."""
     files: ProjectFiles
     sources: SourceFiles
-    placeholder_keys: frozenset[str] = frozenset()
+    takes_placeholders: bool = False
     split_secrets: Mapping[str, YamlCursor] = {}
     """The declarations of the secrets that have a value for each site or device."""
     secret_rules: SecretRules = SecretRules()

@@ -137,9 +137,8 @@ def template_notices(own: Sequence[Translation], project: ComposeProject) -> Ite
         templates = [each for each in entries if is_template(each)]
         if not templates:
             continue
-        keys = project.placeholder_keys
         advice = "mount a template with `x-edge: { files: { TARGET: FILE } }` instead"
-        if any(has_placeholder(each.text, keys) for each in templates):
+        if project.takes_placeholders and any(has_placeholder(each.text) for each in templates):
             yield WarningNotice(f"values are not inserted into {field.value}; {advice}", field.at)
         elif not project.reading and _could_be_templates(entries):
             problem = f"@{{…}} in {field.value} is not replaced with a device's label"

@@ -157,7 +157,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         extension=extension.read_manifest_keys(top),
         every=top.get(extension.KEY, extension.EVERY_KEY),
         values=top.get(extension.KEY, "values"),
-        placeholder_keys=placeholders.placeholder_keys(top),
+        takes_placeholders=placeholders.takes_placeholders(top, services.values()),
         split_secrets=extension.secret_declarations(top),
         variables=loaded.variables,
         files=files,

@@ -385,7 +385,8 @@ def _template_obstacle(entry: PlaintextEntry, project: ComposeProject) -> str:
     template = entry.text if entry.is_file else str(entry.field.value)
     if entry.is_for_backup and LABEL_PLACEHOLDER_PATTERN.search(template):
         return "placeholders are not replaced in a secret; use `backup.secrets`, and `per`"
-    if not entry.is_file and placeholders.has_placeholder(entry.text, project.placeholder_keys):
+    is_template = project.takes_placeholders and not entry.is_file
+    if is_template and placeholders.has_placeholder(entry.text):
         return placeholders.PLACEHOLDER_IN_SECRET
     return ""
 

@@ -26,6 +26,7 @@ def scheduler_views(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, 
     held = _secrets_by_device(ledger)
     members = (row for row in rows if row.state != "revoked")
     views = (_view(row, known.get(row.name), held.get(row.id, ())) for row in members)
+    views = (replace(view, site_values=ledger.site_values(view.site)) for view in views)
     return tuple(sorted(views, key=lambda view: view.name))
 
 
@@ -44,6 +45,13 @@ def with_extra_labels(
         replace(view, labels={**view.labels, **labels[view.name]}) if view.name in labels else view
         for view in views
     )
+
+
+def with_site_values(
+    views: tuple[NodeView, ...], values: Mapping[str, Mapping[str, str]]
+) -> tuple[NodeView, ...]:
+    """Return the scheduler's device views with other values for some sites."""
+    return tuple(replace(e, site_values=values[e.site]) if e.site in values else e for e in views)
 
 
 def with_signed_labels(views: Iterable[NodeView], documents: Iterable[Node]) -> list[NodeView]:

@@ -18,9 +18,11 @@ from edge.documents import (
     Deployment,
     RestrictedKey,
     Secret,
+    SiteRecord,
     Trust,
 )
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
+from edge.model import substitution
 from edge.tools.ctl.fleet import approval, missed_handovers, rejections
 from edge.tools.ctl.fleet.approval import EnrolledDevice
 from edge.tools.ctl.fleet.rejections import Rejection
@@ -94,6 +96,8 @@ class Snapshot:
         """Secret name → the copy of the secret that is encrypted for this machine's operator."""
         self.box_signers: dict[str, frozenset[str]] = {}
         """Secret name → the keys that signed the hub's envelope of that copy."""
+        self.planned_values: Mapping[str, Mapping[str, str]] = {}
+        """Site → the values that this command signs before its deployments."""
         self._source = source
         self._store = store
         self._notify = notify
@@ -141,7 +145,13 @@ class Snapshot:
         inputs = (self.ledger.revision, rows.nodes)
         if self._views is None or self._views[0] != inputs:
             self._views = inputs, device_rows.scheduler_views(rows.nodes, self.ledger)
-        return device_rows.with_extra_labels(self._views[1], rows.labels)
+        views = device_rows.with_site_values(self._views[1], self.planned_values)
+        return device_rows.with_extra_labels(views, rows.labels)
+
+    def site_values(self) -> Mapping[str, Mapping[str, str]]:
+        """Return the values in each site's record, with the changes that this command signs."""
+        records = self.documents("record/").newest(SiteRecord)
+        return {site: each.texts for site, each in records.items()} | dict(self.planned_values)
 
     def trusted_keys(self) -> Trust:
         """Return the newest list of operator and hub keys; raise `TrustError` for a forgery."""
@@ -171,9 +181,17 @@ class Snapshot:
             if not prefix.startswith(tuple(loaded)):
                 loaded[prefix] = self.fetch(prefix)
             problems += loaded.get(prefix, ())
+        if "node/" in loaded and "record/" not in loaded and self._needs_records():
+            loaded["record/"] = self.fetch("record/")
+            problems += loaded["record/"]
         if warn:
             self._report([*loaded.get(RESTRICTED_KEYS_STREAM, ()), *problems])
         return self.ledger
+
+    def _needs_records(self) -> bool:
+        """Return whether the sites' values decide where a loaded deployment can run."""
+        deployments = self.ledger.deployments.values()
+        return any(substitution.site_keys(e) for each in deployments for e in each.workloads)
 
     def devices(self) -> dict[str, EnrolledDevice]:
         """Return the enrolled devices that are not revoked, by name."""

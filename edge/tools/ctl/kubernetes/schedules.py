@@ -7,8 +7,8 @@ from datetime import date, timedelta
 from edge.errors import EdgeError
 from edge.manifest import cron
 from edge.manifest.sections import JOB_TIMEOUT_RANGE, MAX_JOB_START_DELAY
-from edge.rollout import crontab
 from edge.tools.ctl.kubernetes.drafts import DeploymentDraft, PodDraft, WorkloadDraft
+from edge.util import crontab
 from edge.util.units import DAY, HOUR, MINUTE, format_exact_duration
 
 FIELD_MAXIMA = (59, 23, 31, 12, 6)

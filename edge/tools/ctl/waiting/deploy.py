@@ -53,7 +53,7 @@ class RevisionStep(Operation[DeploymentRows], kw_only=True):
     def subject(self) -> str:
         return f"revision {self.deployment.version} of {self.deployment.name}"
 
-    def _start_timeout(self, names: Collection[str]) -> float:
+    def start_timeout(self, names: Collection[str]) -> float:
         """Return the default timeout with time for these workloads to start one after another."""
         checks = (e.health for e in self.deployment.workloads if e.health and e.name in names)
         return DEFAULT_TIMEOUT + sum(each.start_period for each in checks)
@@ -341,7 +341,7 @@ class Update(RevisionStep, kw_only=True):
         ended = outcome.FINISHED_PHASES | rollout_status.ROLLED_BACK_PHASES
         is_done = view and (view.phase in ended or _awaits_only_operator(view))
         stages = 2 if self.deployment.has_default_rollout else 1  # the first device, then the rest
-        timeout = stages * self._start_timeout(self._started)
+        timeout = stages * self.start_timeout(self._started)
         return math.inf if self.is_staged and not is_done else timeout
 
 
@@ -513,7 +513,7 @@ class ScaleDown(RevisionStep, kw_only=True):
 
 
 class Rotation(RevisionStep, kw_only=True):
-    """No online replica is rotating its secrets, and no new value has broken one."""
+    """No online replica is changing a secret or a site's value, and no new value has broken one."""
 
     workloads: Collection[str] = ()
     """The workloads whose online replicas must also be healthy."""
@@ -521,17 +521,21 @@ class Rotation(RevisionStep, kw_only=True):
     """If given, only these of their replicas must be: other sites may not use the new value."""
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        return self.check(rows.status.replicas)
+
+    def check(self, rows: Collection[ReplicaRow]) -> Progress:
+        """Return the progress according to the deployment's replicas."""
         name = self.deployment.name
-        users = [e for e in rows.status.replicas if e.workload in self.workloads and e.node]
+        users = [e for e in rows if e.workload in self.workloads and e.node]
         if users and not any(each.rotation for each in users):
-            problem = "cannot wait: the secret is set, but the hub reports no rotation"
+            problem = "cannot wait: the value is set, but the hub reports no rotation"
             cause = f"{name} was stopped or changed meanwhile"
             return Progress("failed", f"{problem}; {cause}", exit_code=ExitCode.FAILURE)
-        replicas = rotation_status.rotation_progress(name, rows.status.replicas)
+        replicas = rotation_status.rotation_progress(name, rows)
         site = replicas.isolated_site
         awaited_sites = {each.site for each in users if each.slot in self.slots}
         if site and awaited_sites and site not in awaited_sites:
-            elsewhere = (each for each in rows.status.replicas if each.site != site)
+            elsewhere = (each for each in rows if each.site != site)
             replicas = rotation_status.rotation_progress(name, elsewhere)
         confirmed = [each for each in replicas.current if each.state != "unknown"]
         confirmed = [each for each in confirmed if not self.slots or each.slot in self.slots]
@@ -560,8 +564,8 @@ class Rotation(RevisionStep, kw_only=True):
 
     @property
     def default_timeout(self) -> float:
-        users = secret_rotation.services_with_secrets(self.deployment)
-        return self._start_timeout(users) if self.deployment.rollout is None else math.inf
+        users = secret_rotation.rotating_names(self.deployment)
+        return self.start_timeout(users) if self.deployment.rollout is None else math.inf
 
 
 class Deletion(Operation[Status], kw_only=True):

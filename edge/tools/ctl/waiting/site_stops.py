@@ -320,4 +320,4 @@ class SiteStarted(OrderStep, kw_only=True):
 
     @property
     def default_timeout(self) -> float:
-        return self._start_timeout(self.workloads)
+        return self.start_timeout(self.workloads)

@@ -23,6 +23,7 @@ from edge.tools.ctl.compose.models import (
     Notice,
     SecretSource,
     Translation,
+    WarningNotice,
 )
 from edge.tools.ctl.compose.service import passwords, syntax
 from edge.tools.ctl.home import protected_variables
@@ -38,20 +39,21 @@ def translate_environment(service: ComposeService) -> Iterator[Translation]:
         verb = "have no value and are" if len(unset) > 1 else "has no value and is"
         first = next(iter(unset.values()))
         yield Notice(f"{text_utils.join_truncated(unset)} {verb} not set", first)
-    keys = service.project.placeholder_keys
+    is_enabled = service.project.takes_placeholders
     for name, (text, at) in env.items():
         is_public = name in service.project.secret_rules.public
         if passwords.is_secret_env_variable(name, text) and not is_public:
-            if placeholders.has_placeholder(text, keys):
+            if is_enabled and placeholders.has_placeholder(text):
                 raise at.error(f"{name} looks secret, but {placeholders.PLACEHOLDER_IN_SECRET}")
             secret = syntax.to_manifest_name(name)
             yield ManifestField(("secrets", secret), f"${name}", at)
             yield SecretSource(name=secret, text=text, at=at)
         else:
-            yield ManifestField(("env", name), placeholders.to_template(text, keys), at)
-            if placeholders.has_placeholder(text, placeholders.BUILT_IN_KEYS - keys):
-                advice = "to replace it, write `values: {}` under the top-level `x-edge`"
-                yield Notice(f"the placeholder in {name} stays as written; {advice}", at)
+            template = placeholders.to_template(text, is_enabled=is_enabled)
+            yield ManifestField(("env", name), template, at)
+            if not is_enabled and placeholders.has_placeholder(text):
+                advice = "to replace it, add `x-edge: {}` at the top of the file"
+                yield WarningNotice(f"the placeholder in {name} stays as written; {advice}", at)
 
 
 def read_variables(

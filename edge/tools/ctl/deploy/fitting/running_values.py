@@ -21,6 +21,8 @@ def check_running_values(
     sites = join_truncated(name for each, name in missing if each == key)
     problem = f"@{{{key}}} has no value for replicas that run at {sites}, so they would stop"
     advice = f"add {key} to [values.site.{site}], or a default to [values]"
+    if any(key in substitution.site_keys(each) for each in request.workloads):
+        advice = f"first run `{substitution.set_command(site, key)}`"
     raise ConfigError(f"cannot deploy {request.name}: {problem}; {advice}")
 
 
@@ -28,7 +30,7 @@ def _missing_values(
     request: placement.Request, nodes: Iterable[NodeView], running: Mapping[Slot, NodeName]
 ) -> Iterator[tuple[str, str]]:
     """Yield each missing key with the site of its replica."""
-    workloads = {each.name: each for each in request.workloads if each.value_tables}
+    workloads = {e.name: e for e in request.workloads if e.value_tables or e.site_values}
     devices = {each.name: each for each in nodes}
     for slot, name in running.items():
         workload = workloads.get(workload_of(slot))

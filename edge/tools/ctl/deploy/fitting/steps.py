@@ -9,6 +9,7 @@ from functools import cache, partial
 
 from msgspec.structs import replace
 
+from edge.errors import ConfigError
 from edge.names import workload_of
 from edge.tools.ctl.compose import stored_reading
 from edge.tools.ctl.deploy.fitting import (
@@ -19,6 +20,7 @@ from edge.tools.ctl.deploy.fitting import (
     kept_volumes,
     plaintext,
     running_values,
+    site_values,
     swarm_fitting,
 )
 from edge.tools.ctl.deploy.loading import images
@@ -27,6 +29,7 @@ from edge.tools.ctl.deploy.revisions import unverified
 from edge.tools.ctl.fleet import device_rows
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.secrets import scope_change
+from edge.util.text_utils import join_truncated
 lazy from edge.tools.ctl.deploy.fitting import archive_fallback, released_images
 
 FLEET_ID_LENGTH = 12
@@ -51,6 +54,35 @@ def add_backup_fleet_id(request: DeployRequest, fleet: Fleet) -> StepResult:
         for each in request.workloads
     )
     return replace(request, workloads=workloads), ()
+
+
+def use_site_values(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Take the keys that the manifest lacks from the sites' records, unless they are only labels.
+
+    A key stays a label while no site has it, if a device has it or the deployed revision uses it.
+    """
+    undefined = site_values.undefined_keys(request.workloads)
+    if not (undefined or any(e.value_tables or e.site_values for e in request.workloads)):
+        return request, ()
+    values = fleet.snapshot.site_values()
+    deployed = fleet.snapshot.newest_revision(request.name)
+    labels = site_values.undefined_keys(deployed.workloads if deployed else ())
+    labels.update(key for each in fleet.snapshot.nodes() for key in each.labels)
+    labels.update(key for each in request.labels.values() for key in each)
+    labels.difference_update(key for texts in values.values() for key in texts)
+    keys = undefined - labels
+    workloads = tuple(site_values.with_site_keys(each, keys) for each in request.workloads)
+    invalid = dict.fromkeys(
+        f"with the value of @{{{key}}} at site {site}, {problem}"
+        for site, own in sorted(values.items())
+        for key, problem in site_values.find_invalid_values(workloads, request.rollout, site, own)
+    )
+    if invalid:
+        problems = join_truncated(invalid, separator="; ")
+        raise ConfigError(f"cannot deploy {request.name}: {problems}; see `edgectl site set`")
+    warnings = site_values.unused_value_warnings(workloads, values)
+    notices = [DeployNotice(f"warning: {each}") for each in warnings]
+    return replace(request, workloads=workloads), notices
 
 
 def check_unverified_scope(request: DeployRequest, fleet: Fleet) -> StepResult:
@@ -102,8 +134,8 @@ def fit_compose_defaults(
 
 def check_running_values(request: DeployRequest, fleet: Fleet) -> StepResult:
     """Refuse to stop a replica only because it lacks a value."""
-    tables = (table for each in request.workloads for table in each.value_tables.values())
-    if any(table.default is None for table in tables):
+    used = (each.value_tables | each.site_values for each in request.workloads)
+    if any(table.default is None for tables in used for table in tables.values()):
         rows = request.expected_status(fleet.snapshot)
         views = fleet.snapshot.scheduler_views(rows)
         running = device_rows.devices_by_replica(rows.replicas, request.name)
@@ -155,6 +187,7 @@ def choose_failover_modes(request: DeployRequest, fleet: Fleet) -> StepResult:
 STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     check_reading,
     add_backup_fleet_id,
+    use_site_values,  # settles which devices are eligible
     keep_released_images,  # later steps depend on the images
     check_unverified_scope,
     fit_compose_defaults,  # settles the placement, and so the devices that later steps consider

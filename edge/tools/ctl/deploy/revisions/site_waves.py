@@ -28,6 +28,7 @@ class RolloutDevice(NamedTuple):
     """Whether the device is outdated, or one of the deployment's replicas is failing on it."""
     watched_count: int = 0
     """How many of its workloads have a rule in ``fail_on``."""
+    site_values: Mapping[str, str] = frozendict()
 
     def has_label(self, key: str, value: str) -> bool:
         """Return whether a wave's selector matches the device; the key ``site`` is its site."""

@@ -56,6 +56,7 @@ def rollout_devices(
             name=view.name,
             site=view.site,
             labels=view.labels,
+            site_values=view.site_values,
             is_running=view.name in current,
             workloads=frozenset(workloads[view.name]),
             is_online=view.reporting,

@@ -114,18 +114,18 @@ def test_a_strict_stack_shares_a_device(top, web, replicate):
 
 
 @pytest.mark.parametrize("text", ["007", "1.10", "True", "1e3"])
-def test_a_value_keeps_its_spelling_and_other_placeholders_stay_literal(text):
-    settings = "environment: ['A=@{k} @{site} @{other}']"
+def test_a_value_keeps_its_spelling_and_other_texts_stay_literal(text):
+    settings = "environment: ['A=@{k} @{site} @@{other} @{A=1}']"
     web = deployment(top=f"values: {{ k: {text} }}", settings=settings).workloads[1]
-    assert substitution.workload_on_device(web, DEVICES[7]).env == {"A": text + " shop-7 @{other}"}
+    assert substitution.workload_on_device(web, DEVICES[7]).env == {
+        "A": f"{text} shop-7 @{{other}} @{{A=1}}"
+    }
 
 
-@pytest.mark.parametrize(
-    ("top", "text"), [("sites: [shop-*]", "shop-7"), ("values: {}", "shop-7"), ("", "@{site}")]
-)
-def test_the_site_is_inserted_except_in_files_that_older_releases_accept(top, text):
-    web = deployment(top=top, settings="environment: ['A=@{site}']").workloads[1]
-    assert substitution.workload_on_device(web, DEVICES[7]).env == {"A": text}
+@pytest.mark.parametrize("top", ["sites: [shop-*]", "values: {}", ""])
+def test_any_extension_turns_placeholders_on(top):
+    web = deployment(top=top, settings="environment: ['A=@{site} @{phone}']").workloads[1]
+    assert web.values == ("phone", "site")
 
 
 def test_values_may_name_more_sites_than_other_tables_have_entries():

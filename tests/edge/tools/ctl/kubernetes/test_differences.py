@@ -4,7 +4,8 @@ import pytest
 
 from edge import manifest
 from edge.errors import ManifestError
-from edge.rollout import crontab, order
+from edge.rollout import order
+from edge.util import crontab
 from tests.support.kubernetes_objects import (
     CLAIM,
     HTTP,

@@ -4,7 +4,7 @@ from datetime import date, timedelta
 
 import pytest
 
-from edge.rollout.crontab import read
+from edge.util.crontab import read
 
 YEAR = [date(2028, 1, 1) + timedelta(days=index) for index in range(366)]
 
