@@ -8,7 +8,7 @@ from edge import placement, trust
 from edge.documents import Deployment
 from edge.names import NodeName, deployment_of
 from edge.secrets import secret_values
-from edge.secrets.recipient_choice import RecipientCandidates, choose_recipients
+from edge.status.recipient_choice import RecipientCandidates, choose_recipients
 from hub.fleet import devices
 from hub.store.state import FleetView, SecretRecipients
 

@@ -9,8 +9,9 @@ from edge.model import Serve
 from edge.placement import Ask, Load, NodeView, backups
 from edge.restarts import secret_rotation
 from edge.rollout import replacement
-from edge.secrets import recipient_choice, secret_values
+from edge.secrets import secret_values
 from edge.services import policy
+from edge.status import recipient_choice
 from edge.tools.ctl.apply import export, pins
 from edge.tools.ctl.deploy.revisions import outdated_sites
 from edge.tools.ctl.secrets import login_recipients

@@ -127,7 +127,7 @@ def restart_replicas(fleet: Fleet, rows: Sequence[ReplicaRow], *, recreate: bool
     offline = {each.name for each in fleet.snapshot.nodes() if not each.reporting}
     if all(row.node in offline for row in rows):  # the hub may only lack their reports, so try
         offline.clear()
-    skipped = []
+    skipped: list[ReplicaRow] = []
     for row in rows:
         try:
             if row.node not in offline:

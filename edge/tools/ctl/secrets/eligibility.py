@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from edge import trust
 from edge.documents import Deployment
 from edge.secrets import secret_values
-from edge.secrets.recipient_choice import RecipientCandidates, choose_recipients
+from edge.status.recipient_choice import RecipientCandidates, choose_recipients
 from edge.tools.ctl.fleet import approval, device_rows
 from edge.tools.ctl.fleet.approval import EnrolledDevice
 from edge.tools.ctl.fleet.fleet import Fleet

@@ -8,7 +8,7 @@ from edge.model import Workload
 from edge.names import FACT_PREFIX
 from edge.placement import slot_kinds
 from edge.secrets import secret_values
-from edge.secrets.recipient_choice import workloads_using_secret
+from edge.status.recipient_choice import workloads_using_secret
 from edge.tools.ctl.fleet.approval import EnrolledDevice
 
 

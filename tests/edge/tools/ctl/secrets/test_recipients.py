@@ -5,8 +5,8 @@ from hypothesis import strategies as st
 
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import Held
-from edge.secrets import recipient_choice
-from edge.secrets.recipient_choice import RecipientCandidates
+from edge.status import recipient_choice
+from edge.status.recipient_choice import RecipientCandidates
 from edge.tools.ctl.secrets import recipients
 from tests.support import builders as a
 from tests.support.deploy_plans import large_device

@@ -7,7 +7,7 @@ from edge import placement
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import CopyStatus, DataStatus, Replicate
 from edge.placement import NodeView
-from edge.secrets import recipient_choice
+from edge.status import recipient_choice
 from edge.tools.ctl.deploy.previews import data_warnings, plan, replication_plan
 from edge.tools.ctl.deploy.previews.impact import ImpactInput
 from edge.tools.ctl.deploy.revisions import overrides
