@@ -484,6 +484,7 @@ class ServiceRegistry:
             network_trial=lambda call, stream: self.network_trials.load().serve(call, stream),
             copies=self._create_copy_commands,
             has_copies=lambda: self.replication.loaded is not None,
+            open_backup=lambda request: self.backups.load().open_backup(request),
             list_backups=lambda: self.backups.loaded.list_backups() if self.backups.loaded else (),
             failure_log=self._exchange.failure_log,
             journal=daemon.system_journal,

@@ -4,12 +4,13 @@ A device rejects a request with an unknown field, since ignoring it would change
 the call does.
 """
 
+import posixpath
 from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta
 
-from edge.errors import WireError
+from edge.errors import ConfigError, WireError
 from edge.model import PortNumber, Value
 from edge.model.replication_fields import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, PointReason
 from edge.names import (
@@ -171,6 +172,39 @@ class BackUpVolumeRequest(VolumeRequest, frozen=True):
 
     source: VolumeVersion | None = None
     """The copy or restore point to read instead of the volume itself."""
+
+
+class ReadVersionRequest(CopyVolumeRequest, frozen=True):
+    """List or send a file or folder of one version of a volume."""
+
+    source: VolumeVersion | None = None
+    """The backup, restore point or copy; None if the version is a volume of its own."""
+
+    @property
+    def steps(self) -> tuple[str, ...]:
+        """Return the names that lead from the volume's root to the path; ``..`` ends there."""
+        return tuple(filter(None, posixpath.normpath(self.path).split("/")))
+
+    def not_found(self) -> ConfigError:
+        advice = "`edgectl volumes browse` lists its files and the other versions"
+        return ConfigError(f"cannot find {self.path} in this version of {self.title}; {advice}")
+
+    def not_copyable(self) -> ConfigError:
+        problem = f"cannot copy {self.path}: it is a symlink or a special file"
+        return ConfigError(f"{problem}; copy its folder, or the file that it points to")
+
+
+class ListedFile(msgspec.Struct, frozen=True, kw_only=True):
+    """An entry of a folder. A listing has one on each line."""
+
+    name: str
+    kind: Short
+    """``file``, ``folder``, ``link`` or ``other``."""
+    size: Counter
+    modified_at: float
+
+    def encode(self) -> bytes:
+        return msgspec.json.encode(self) + b"\n"
 
 
 PROMOTION_READY = b"\0"

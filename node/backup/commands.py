@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from datetime import UTC, datetime
 
 from edge.util.units import MIB, format_size
@@ -30,7 +30,10 @@ class ResticCommands:
     """Runs the commands for one repository."""
 
     def __init__(
-        self, run: Callable[[ResticCommand], Awaitable[ResticOutput]], turn: asyncio.Lock
+        self,
+        run: Callable[[ResticCommand], Awaitable[ResticOutput]],
+        turn: asyncio.Lock,
+        stream: Callable[[ResticCommand], AsyncGenerator[bytes]],
     ) -> None:
         """Create the client.
 
@@ -38,6 +41,7 @@ class ResticCommands:
         """
         self._run_restic = run
         self._turn = turn
+        self._stream = stream
 
     async def check_version(self) -> None:
         output.check_version(await self._run_restic(ResticCommand(("version",), OPEN_TIMEOUT)))
@@ -108,6 +112,9 @@ class ResticCommands:
             if error.code == "full":  # a restore writes nothing to the server
                 raise BackupError("local", no_space) from error
             raise
+
+    def stream(self, arguments: tuple[str, ...]) -> AsyncGenerator[bytes]:
+        return self._stream(_command(*arguments))
 
     async def forget(self, snapshot_ids: Sequence[str]) -> None:
         """Remove snapshots, and check that they are gone.

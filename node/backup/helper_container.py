@@ -3,8 +3,8 @@
 import asyncio
 import os
 import signal
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Collection
+from contextlib import closing, suppress
 from pathlib import Path
 from threading import Lock
 
@@ -20,6 +20,7 @@ from node.containers import processes
 from node.containers.container_spec import HostSettings
 from node.containers.podman_api import PodmanApi, PodmanRequest, run_in_thread
 from node.containers.podman_runtime import PodmanRuntime
+lazy from node.containers import podman_stream
 
 FIRST_POLL_INTERVAL = 0.1
 POLL_INTERVAL_MAX = 2.0
@@ -47,20 +48,57 @@ class ResticContainer(Struct, kw_only=True):
 
     async def run(self, command: ResticCommand) -> ResticOutput:
         try:
-            await run_in_thread(self._start, command)
+            await run_in_thread(self._create, command)
+            await run_in_thread(self._start)
             exit_code = None
             with suppress(TimeoutError):
                 async with asyncio.timeout(command.within):
                     await self._wait_for_exit()
-                request = PodmanRequest("POST", f"/containers/{self._id}/wait")
-                exit_code = int((await run_in_thread(self.api.send_request, request)).json())
+                exit_code = await self._exit_code()
             return self._read_output(exit_code)
         except (EdgeError, OSError) as error:
             raise BackupError("local", f"cannot run restic: {error}") from error
         finally:
             await self._remove_despite_cancellation()
 
-    def _start(self, command: ResticCommand) -> None:
+    async def stream(self, command: ResticCommand) -> AsyncGenerator[bytes]:
+        """Yield restic's standard output, which is not logged. restic waits for a slow reader.
+
+        An operator is waiting, so this fails instead of retrying for many minutes.
+        """
+        attach = podman_stream.StreamingRequest(
+            verb="POST",
+            path=f"/containers/{self.settings.name}/attach",
+            query={"stream": "true", "stdout": "true", "stderr": "true"},
+            headers=podman_stream.UPGRADE_HEADERS,
+        )
+        stderr = b""
+        try:
+            await run_in_thread(self._create, command, is_logged=False)
+            with closing(await podman_stream.send_request(self.api.url, attach)) as attached:
+                await attached.read_status("read restic's output")
+                await run_in_thread(self._start)
+                async for is_stderr, content in podman_stream.read_frames(attached.reader):
+                    if not is_stderr:
+                        yield content
+                        continue
+                    stderr = (stderr + content)[-STDERR_BYTES_MAX:]
+                    if error := output.find_retried_error(self._redact(stderr)):
+                        raise error
+            if exit_code := await self._exit_code():
+                result = ResticOutput(exit_code=exit_code, stderr=self._redact(stderr))
+                raise output.describe_failure(result)
+        finally:
+            await self._remove_despite_cancellation()
+
+    async def _exit_code(self) -> int:
+        request = PodmanRequest("POST", f"/containers/{self._id}/wait")
+        return int((await run_in_thread(self.api.send_request, request)).json())
+
+    def _redact(self, stderr: bytes) -> str:
+        return output.redact(stderr, self.secret_values)
+
+    def _create(self, command: ResticCommand, *, is_logged: bool = True) -> None:
         name = self.settings.name
         with self._lock:
             if self._is_removed:
@@ -68,7 +106,15 @@ class ResticContainer(Struct, kw_only=True):
             remove_container(self.api, name)  # an earlier removal may have failed
             Path(self.settings.log_file).unlink(missing_ok=True)
             spec = helper_spec.build_spec(self.settings, command, self.host)
+            if not is_logged:
+                spec["log_configuration"] = {"driver": "none"}
             self.runtime.create_helper(spec, helper_spec.command_replica(self.settings, command))
+
+    def _start(self) -> None:
+        name = self.settings.name
+        with self._lock:
+            if self._is_removed:
+                return
             start = PodmanRequest("POST", f"/containers/{name}/start", is_idempotent=False)
             self.api.send_request(start)
             details = self.api.get(f"/containers/{name}/json")
@@ -108,7 +154,7 @@ class ResticContainer(Struct, kw_only=True):
         return ResticOutput(
             exit_code=exit_code,
             stdout=streams[b"stdout"].decode(errors="replace"),
-            stderr=output.redact(bytes(streams[b"stderr"]), self.secret_values)[-STDERR_BYTES_MAX:],
+            stderr=self._redact(bytes(streams[b"stderr"]))[-STDERR_BYTES_MAX:],
         )
 
     async def _remove_despite_cancellation(self) -> None:

@@ -9,7 +9,8 @@ from contextlib import asynccontextmanager
 
 from msgspec import Struct, json
 
-from edge.errors import RuntimeFailure
+from edge.errors import ConfigError, RuntimeFailure
+from edge.model import Workload
 from edge.model.backup_status import REPORTED_BACKUPS_MAX, BackupRecord, BackupStatus
 from edge.placement import backups, slot_kinds
 from node.backup import restore_choice, timing
@@ -22,7 +23,8 @@ from node.backup.state import BackupStore, BackupTarget
 from node.desired.agent import Agent
 from node.device.state_files import StateFolder
 from node.lazy_service import OptionalService
-lazy from edge.remote.bodies import ListedBackup
+lazy from edge.remote.bodies import ListedBackup, ReadVersionRequest
+lazy from node.backup.reading import SnapshotReader
 
 HASH_LENGTH = 16
 CLOCK_POLL_INTERVAL = 300.0
@@ -261,6 +263,33 @@ class BackupManager(OptionalService):
         return snapshot
 
     @asynccontextmanager
+    async def open_backup(self, request: ReadVersionRequest) -> AsyncIterator[SnapshotReader]:
+        """Yield a reader of a backup that `list_backups` has listed. This changes no state."""
+        wanted = request.source.id if request.source else ""
+        matches = (
+            target
+            for target in (*self._targets, *self.leaderless)
+            if target.deployment == request.deployment
+            for snapshot in self._store.load_listing(target)
+            if snapshot.id == wanted and request.volume in snapshot.tags.volumes
+        )
+        name = f"backup {wanted[:SHORT_ID_LENGTH]} of {request.title}"
+        if (target := next(matches, None)) is None:
+            raise ConfigError(f"cannot find {name}; see `edgectl volumes browse`")
+        try:
+            async with self._host.open(target.slot, self._helper(target), lambda _: None) as restic:
+                yield SnapshotReader(restic.stream, wanted, request)
+        except BackupError as error:
+            raise RuntimeFailure(f"cannot read {name}: {error}") from error
+
+    def _helper(self, target: BackupTarget) -> Workload:
+        device = self._agent.device_status()
+        if key := backups.missing_placeholder(target.workload, device):
+            cause = f"@{{{key}}} in the backup table has no value on {device.name}"
+            raise BackupError("local", f"{cause}; add that value or label")
+        return backups.helper_on_device(target.workload, device)
+
+    @asynccontextmanager
     async def _open(self, target: BackupTarget) -> AsyncIterator[UnitRepository]:
         def report_retry(error: BackupError | None) -> None:
             if error is None:
@@ -269,11 +298,7 @@ class BackupManager(OptionalService):
                 self._retrying[target.slot] = error.as_problem("use the repository")
             self._on_change()
 
-        device = self._agent.device_status()
-        if key := backups.missing_placeholder(target.workload, device):
-            cause = f"@{{{key}}} in the backup table has no value on {device.name}"
-            raise BackupError("local", f"{cause}; add that value or label")
-        helper = backups.helper_on_device(target.workload, device)
+        helper = self._helper(target)
         try:
             async with self._host.open(target.slot, helper, report_retry) as restic:
                 yield UnitRepository(

@@ -3,8 +3,8 @@
 import asyncio
 import os
 import shutil
-from collections.abc import AsyncIterator, Collection, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Mapping
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from itertools import count
 from pathlib import Path
 
@@ -42,6 +42,8 @@ NAME_PREFIX = f"{container_spec.TUTTI_PREFIX}-backup-"
 CACHE_FOLDER = "backup-cache"
 IMAGE_TIMEOUT = 60
 """Seconds in which the reconciler's pull of the image is no problem yet."""
+READERS_MAX = 2
+"""Limits restic's memory, and still lets an operator list files during a download."""
 
 
 class PodmanResticHost(Struct, kw_only=True):
@@ -57,6 +59,7 @@ class PodmanResticHost(Struct, kw_only=True):
     """The names of the containers of the current operations."""
     _checked_images: set[str] = field(default_factory=set)
     _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _readers: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(READERS_MAX))
 
     @asynccontextmanager
     async def open(
@@ -72,8 +75,8 @@ class PodmanResticHost(Struct, kw_only=True):
             except (EdgeError, OSError) as error:
                 raise BackupError("local", str(error)) from error
 
-            async def run(command: ResticCommand) -> ResticOutput:
-                container = ResticContainer(
+            def new_container() -> ResticContainer:
+                return ResticContainer(
                     api=self.api,
                     runtime=self.runtime,
                     host=self.host,
@@ -81,9 +84,16 @@ class PodmanResticHost(Struct, kw_only=True):
                     secret_values=secrets.values(),
                     on_retry=on_retry,
                 )
-                return await container.run(command)
 
-            restic = ResticCommands(run, self._turn)
+            async def run(command: ResticCommand) -> ResticOutput:
+                return await new_container().run(command)
+
+            async def stream(command: ResticCommand) -> AsyncGenerator[bytes]:
+                async with self._readers, aclosing(new_container().stream(command)) as chunks:
+                    async for chunk in chunks:
+                        yield chunk
+
+            restic = ResticCommands(run, self._turn, stream)
             image_id = container_spec.image_id(replica, self.host.architecture)
             if image_id not in self._checked_images:
                 await restic.check_version()

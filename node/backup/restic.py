@@ -1,6 +1,6 @@
 """The interface to restic. `node.backup.commands` implements it, and the simulator has a fake."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
@@ -53,6 +53,9 @@ class Restic(Protocol):
 
     async def restore(self, snapshot: BackupSnapshot, folder: str) -> None:
         """Make an existing folder equal to a snapshot, and verify it."""
+
+    def stream(self, arguments: tuple[str, ...]) -> AsyncGenerator[bytes]:
+        """Run a command that only reads the repository, and yield its standard output."""
 
     async def forget(self, snapshot_ids: Sequence[str]) -> None: ...
 

@@ -1,6 +1,6 @@
 """What the handler of a remote call (exec, logs…) gets: request, signers and container."""
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -15,6 +15,7 @@ from edge.remote.bodies import (
     ListedVolume,
     MatchedFiles,
     PromoteVolumeRequest,
+    ReadVersionRequest,
     RemoveFilesRequest,
     VolumeRequest,
     VolumeVersion,
@@ -46,9 +47,17 @@ class Copies(Protocol):
         """Return each volume of the restore points, the oldest first."""
 
     def export(
-        self, volume: VolumeRequest, version: VolumeVersion
+        self,
+        volume: VolumeRequest,
+        version: VolumeVersion,
+        steps: tuple[str, ...] = (),
+        *,
+        is_listing: bool = False,
     ) -> AbstractAsyncContextManager[Path]:
-        """Yield a temporary folder with one volume of a copy or a restore point."""
+        """Yield a temporary folder with one volume of a copy or a restore point.
+
+        With ``steps``, it has only that path. For a listing, its files have no contents.
+        """
 
     async def delete_copy(self, volume: VolumeRequest) -> bool:
         """Delete the copy that contains a volume; return False if there is none."""
@@ -77,6 +86,14 @@ class Copies(Protocol):
         """Yield a temporary, crash-consistent copy of a volume that these replicas write to."""
 
 
+class BackupReader(Protocol):
+    """Reads one path of a backup (`node.backup.reading`)."""
+
+    def list_files(self) -> AsyncGenerator[bytes]: ...
+
+    def archive(self) -> AsyncGenerator[bytes]: ...
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandlerContext:
     """The parts of the device daemon that handlers of remote calls (exec, logs…) use."""
@@ -100,6 +117,7 @@ class HandlerContext:
     """Loads the replication code, which needs the layers above this one."""
     has_copies: Callable[[], bool]
     """Returns False if the device certainly has no copy, so that nothing needs to be loaded."""
+    open_backup: Callable[[ReadVersionRequest], AbstractAsyncContextManager[BackupReader]]
     failure_log: Path
     """The file with the log of the last failed upgrade."""
     log_counter: LogFileCounter = field(default_factory=LogFileCounter)

@@ -11,12 +11,13 @@ import stat
 import tarfile
 import time
 from collections.abc import AsyncGenerator, Iterator, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
 from edge.errors import RuntimeFailure
+from edge.remote.bodies import ListedFile
 from edge.util import xattrs
 from edge.util.units import KIB
 from node.containers import podman_api
@@ -33,6 +34,7 @@ TAR_TYPES = {
     stat.S_IFLNK: tarfile.SYMTYPE,
     stat.S_IFIFO: tarfile.FIFOTYPE,
 }
+FILE_KINDS = {stat.S_IFREG: "file", stat.S_IFDIR: "folder", stat.S_IFLNK: "link"}
 Entry = tuple[int | None, str, tarfile.TarInfo, os.stat_result]
 """A file's parent descriptor, name, tar header and status."""
 
@@ -111,6 +113,30 @@ def scan_folder(folder: Path, steps: Sequence[str]) -> FolderScan:
     return FolderScan(size, digest.digest())
 
 
+def list_folder(folder: Path, steps: Sequence[str]) -> tuple[ListedFile, list[ListedFile]]:
+    """Describe a path inside a folder, and its entries. A file is its own only entry."""
+    with _open_parent(folder, steps) as (parent, name):
+        top = _describe(parent, name)
+        if top.kind != "folder":
+            return top, [top]
+        descriptor = os.open(name, OPEN_FLAGS | os.O_DIRECTORY, dir_fd=parent)
+    try:
+        names = sorted(os.listdir(descriptor))  # noqa: PTH208 - of a descriptor
+        return top, [_describe(descriptor, each) for each in names]
+    finally:
+        os.close(descriptor)
+
+
+def _describe(parent: int | None, name: str) -> ListedFile:
+    status = os.lstat(name, dir_fd=parent)
+    return ListedFile(
+        name=os.fsencode(name).decode(errors="replace"),
+        kind=FILE_KINDS.get(stat.S_IFMT(status.st_mode), "other"),
+        size=status.st_size if stat.S_ISREG(status.st_mode) else 0,
+        modified_at=status.st_mtime,
+    )
+
+
 def _next_chunk(pieces: Iterator[bytes]) -> bytes:
     chunk = bytearray()
     while len(chunk) < CHUNK_BYTES and (piece := next(pieces, None)) is not None:
@@ -158,13 +184,20 @@ def _regular_file(descriptor: int, member: tarfile.TarInfo) -> Iterator[bytes]:
 
 
 def _walk_from(folder: Path, steps: Sequence[str]) -> Iterator[Entry]:
+    with _open_parent(folder, steps) as (parent, name):
+        yield from _walk(parent, name, name if steps else ".")
+
+
+@contextmanager
+def _open_parent(folder: Path, steps: Sequence[str]) -> Iterator[tuple[int | None, str]]:
+    """Yield the descriptor of the folder that contains a path, and the path's last name."""
     *parents, name = (str(folder), *steps)
     with ExitStack() as opened:
         parent = None
         for step in parents:
             parent = os.open(step, OPEN_FLAGS | os.O_DIRECTORY, dir_fd=parent)
             opened.callback(os.close, parent)
-        yield from _walk(parent, name, name if steps else ".")
+        yield parent, name
 
 
 def _walk(parent: int | None, name: str, path: str) -> Iterator[Entry]:

@@ -13,6 +13,7 @@ from edge.remote.bodies import (
     CopyVolumeRequest,
     ImportFolderRequest,
     PromoteVolumeRequest,
+    ReadVersionRequest,
     RemoveFilesRequest,
     RestoreVolumeRequest,
     VolumeRequest,
@@ -32,6 +33,7 @@ from node.remote import (
 )
 from node.remote.call import HandlerSpec, RemoteCall
 from node.remote.stream import CallStream
+from node.remote.volumes import version_reading
 from node.remote.volumes import folder_import, full_disk, volume_admin, volume_copy, volume_listing
 
 type Handler = Callable[[RemoteCall, CallStream], Awaitable[None]]
@@ -97,6 +99,8 @@ HANDLERS: Mapping[str, HandlerSpec] = frozendict(
             targets_container=False,
             targets_host=True,
             volume=ImportFolderRequest,
+        "volume-browse": HandlerSpec(
+            serve=version_reading.list_files, targets_container=False, volume=ReadVersionRequest
         ),
         "volume-in": HandlerSpec(
             serve=_changing_volumes(volume_copy.copy_into_volume),
@@ -110,6 +114,9 @@ HANDLERS: Mapping[str, HandlerSpec] = frozendict(
             serve=_changing_volumes(volume_admin.promote_volume),
             targets_container=False,
             volume=PromoteVolumeRequest,
+        ),
+        "volume-read": HandlerSpec(
+            serve=version_reading.send_files, targets_container=False, volume=ReadVersionRequest
         ),
         "volume-remove": HandlerSpec(
             serve=_changing_volumes(volume_admin.remove_volume),

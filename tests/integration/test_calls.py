@@ -86,6 +86,7 @@ def ask(box, container):
                 reboot=None,
                 network_trial=None,
                 copies=None,
+                open_backup=None,
                 has_copies=lambda: False,
                 failure_log=None,
                 host=SimpleNamespace(fleet="f"),

@@ -88,7 +88,7 @@ class BackupDevice:
         env = LOW_MEMORY_ENVIRONMENT | helper.env | {"TZ": "UTC", "PATH": os.defpath}
         env["RESTIC_PASSWORD_FILE"] = str(self.folder / "password")
         env["RESTIC_CACHE_DIR"] = str(self.folder / "cache")
-        yield ResticCommands(lambda command: self._run(command, env), asyncio.Lock())
+        yield ResticCommands(lambda command: self._run(command, env), asyncio.Lock(), None)
 
     async def _run(self, command, env) -> ResticOutput:
         argv = (*self.prefix, restic.program("restic"), *command.arguments)

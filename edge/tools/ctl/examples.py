@@ -21,7 +21,15 @@ EXAMPLES = {
     "events": {"--since 2h": "recent events", "-f -l site=berlin": "follow one site"},
     "top": {"--sort memory": "the fullest devices first", "shop": "a deployment's replicas"},
     "exec": {"-it shop/db -- sh": "open a shell", "shop/web.2 -- ls /data": "in one replica"},
-    "cp": {"shop/db:/data/sales.db .": "download", "prices.csv shop/db:/data": "upload"},
+    "cp": {
+        "shop/db:/data/sales.db .": "download",
+        "prices.csv shop/db:/data": "upload",
+        "volume/shop/data:/prices.csv . --from yesterday": "from a backup",
+    },
+    "volumes browse": {
+        "shop/data": "its backups and restore points",
+        "shop/data:/reports --from latest": "a folder in the last backup",
+    },
     "port-forward": {"shop/db 5432": "the same local port", "shop/web.1 8080:80": "another one"},
     "restart": {"shop/web": "each replica in turn", "shop/web.2 --recreate": "a new container"},
     "scale": {"shop/web 3": "until the next deploy"},

@@ -13,11 +13,10 @@ import msgspec
 from edge.errors import ConfigError, Unreachable, WireError
 from edge.remote.bodies import CopyDestinationInfo
 from edge.util import decoding
-from node.containers import mounted_images, podman_api
+from node.containers import mounted_images, podman_api, podman_stream
 from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi
+from node.containers.podman_stream import PodmanStream, StreamingRequest
 from node.device.http_messages import ClientExchange
-from node.remote.podman import podman_stream
-from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
 
 GO_DIRECTORY_MODE_BIT = 1 << 31  # the directory bit of Go's file modes
 PATH_STAT_HTTP_HEADER = "x-docker-container-path-stat"

@@ -14,14 +14,13 @@ from pathlib import Path
 from edge.errors import RuntimeFailure, Unreachable
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
-from node.containers import exec_signals, podman_api, processes
+from node.containers import exec_signals, podman_api, podman_stream, processes
 from node.containers.podman_api import PodmanApi, PodmanRequest
-from node.remote.podman import pause_lock, podman_stream
-from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
+from node.containers.podman_stream import UPGRADE_HEADERS, PodmanStream, StreamingRequest
+from node.remote.podman import pause_lock
 
 DETACH_KEYS = ",".join(["ctrl-_"] * 16)
 """Detach keys that nobody types. Podman's default, Ctrl-P Ctrl-Q, clashes with shell keys."""
-FRAME_HEADER_BYTES = 8
 POLL_INTERVAL = 0.02
 EXIT_CODE_TIMEOUT = 30.0
 """Seconds that a busy Podman may take to record a command's exit code."""
@@ -59,8 +58,7 @@ class ExecSession:
         """Start the command between two snapshots, and return the reader for its output."""
         body = {"Detach": False, "Tty": self._terminal is not None}
         path = f"/exec/{self._name}/start"
-        upgrade = {"Connection": "Upgrade", "Upgrade": "tcp"}
-        request = StreamingRequest(verb="POST", path=path, headers=upgrade, body=body)
+        request = StreamingRequest(verb="POST", path=path, headers=UPGRADE_HEADERS, body=body)
         async with pause_lock.prevent_pauses(pause_folder) as is_held:
             self._stream = await podman_stream.send_request(self._api.url, request)
             await self._stream.read_status("start a command")
@@ -101,17 +99,9 @@ class ExecSession:
             while content := await reader.read(exec_stream.CHUNK_CONTENT_MAX):
                 yield exec_stream.STDOUT + content
             return
-        with suppress(asyncio.IncompleteReadError):  # it ended
-            while True:
-                head = await reader.readexactly(FRAME_HEADER_BYTES)
-                left = int.from_bytes(head[4:], "big")
-                kind = exec_stream.STDERR if head[:1] == exec_stream.STDERR else exec_stream.STDOUT
-                while left:
-                    content = await reader.read(min(left, exec_stream.CHUNK_CONTENT_MAX))
-                    if not content:
-                        return
-                    left -= len(content)
-                    yield kind + content
+        frames = podman_stream.read_frames(reader, exec_stream.CHUNK_CONTENT_MAX)
+        async for is_stderr, content in frames:
+            yield (exec_stream.STDERR if is_stderr else exec_stream.STDOUT) + content
 
     async def write(self, content: bytes) -> None:
         """Write to the command's stdin, if it is running.

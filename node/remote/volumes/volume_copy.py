@@ -48,7 +48,7 @@ async def copy_from_volume(call: RemoteCall, stream: CallStream) -> None:
     steps = PurePosixPath(posixpath.normpath(request.path)).parts[1:]
     if path and folder_tar.is_cut_by_podman(path, steps):
         await copy_handler.send_archive(folder_tar.stream_folder(path, steps), stream)
-        await _require_kept(context, request)
+        await require_kept(context, request)
         return
     async with helper_containers.mount_volume(context, request) as helper:
         files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
@@ -76,10 +76,10 @@ async def save_volume(call: RemoteCall, stream: CallStream) -> None:
     if path is None:
         raise ConfigError(f"cannot find {request.title}; see `edgectl volumes`")
     await copy_handler.send_archive(folder_tar.stream_folder(path), stream)
-    await _require_kept(call.context, request)
+    await require_kept(call.context, request)
 
 
-async def _require_kept(context: HandlerContext, volume: VolumeRequest) -> None:
+async def require_kept(context: HandlerContext, volume: VolumeRequest) -> None:
     """Raise if a volume was removed while it was read.
 
     A device with a full disk removes tails (the last writes that a failover lost) by itself.

@@ -175,6 +175,11 @@ class CopyStore:
         stored = self._read_snapshot_file()
         return stored[0] if stored else None
 
+    def has_changed_files(self) -> bool:
+        """Return whether files were added, removed or written to after the last sync."""
+        stored = self._read_snapshot_file()
+        return stored is None or stored[1] not in {None, self.tree_checksum()}
+
     def is_interrupted(self) -> bool:
         """Return whether a sync or a regrouping must be finished before the copy can be read."""
         if (self.folder / JOURNAL_FILE).exists():

@@ -136,6 +136,10 @@ class ExportJob(Struct, frozen=True, tag=True):
     copy: str = ""
     slots: tuple[str, ...] = ()
     """The replicas whose anonymous volumes are written too."""
+    steps: tuple[str, ...] = ()
+    """The names that lead to the only file or folder to write."""
+    is_listing: bool = False
+    """Whether to write only that folder's own entries, and no contents."""
 
 
 class BackupJob(Struct, frozen=True, kw_only=True, tag=True):

@@ -81,10 +81,15 @@ class CopyCommands:
         return tuple(ListedPoint(**asdict(each)) for each in points)
 
     def export(
-        self, volume: VolumeRequest, version: VolumeVersion
+        self,
+        volume: VolumeRequest,
+        version: VolumeVersion,
+        steps: tuple[str, ...] = (),
+        *,
+        is_listing: bool = False,
     ) -> AbstractAsyncContextManager[Path]:
         job = versions.export_job(volume.deployment, (volume.volume,), version)
-        return self._service.export(job)
+        return self._service.export(replace(job, steps=steps, is_listing=is_listing))
 
     async def delete_copy(self, volume: VolumeRequest) -> bool:
         """Delete the copy that contains a volume; return False if there is none."""

@@ -84,6 +84,7 @@ class FakeDevice:
             reboot=None,
             network_trial=None,
             copies=None,
+            open_backup=None,
             has_copies=lambda: False,
             failure_log=self.agent.device.store.folder / "failure.log",
             reconciler=SimpleNamespace(operator_restart=lambda *_, **__: nullcontext()),

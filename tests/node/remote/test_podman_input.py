@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from node.remote.podman.podman_stream import PodmanStream
+from node.containers.podman_stream import PodmanStream
 
 LAST_OUTPUT = b"last line\n"
 

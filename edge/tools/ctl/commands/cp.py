@@ -2,6 +2,7 @@
 
 import posixpath
 import re
+import shlex
 from pathlib import Path, PurePosixPath
 
 import click
@@ -9,12 +10,16 @@ import click
 from edge.remote import bodies
 from edge.remote.bodies import CopyDestinationInfo, CopyVolumeRequest
 from edge.tools.ctl.commands.shared import backups
+from edge.tools.ctl.commands.shared.version_option import version_option
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.options import GlobalOptions, global_options
 from edge.tools.ctl.output import terminal
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.tools.ctl.remote import archive, call_client, targets, volumes
 from edge.tools.ctl.remote.stream import DeviceStream
+from edge.tools.ctl.volumes import versions
+from edge.tools.ctl.volumes.version_choice import VersionId, When
+lazy from edge.tools.ctl.remote import version_files
 
 FOLDER_CONTENTS_SUFFIXES = ("/.", "/./")
 """A local source with one of these endings copies only the folder's contents, as in `docker cp`."""
@@ -46,6 +51,7 @@ REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@~-]*):(.*)", re.DOTALL)
     metavar="NAME",
     help="When copying a local folder, skip the files and folders with this name, at any depth.",
 )
+@version_option
 @global_options
 def cp(  # noqa: PLR0913 - one for each option
     opts: GlobalOptions,
@@ -55,11 +61,15 @@ def cp(  # noqa: PLR0913 - one for each option
     *,
     is_archive: bool,
     merge: bool,
+    version: VersionId | When | None,
 ) -> None:
     """Copy files between this machine and a container or volume.
 
     Either SOURCE or TARGET must be remote: WORKLOAD:/PATH for a container, or
-    volume/DEPLOYMENT/VOLUME[@NODE]:/PATH for a volume, which needs no running container.
+    volume/DEPLOYMENT/VOLUME[@NODE|~SITE]:/PATH for a volume, which needs no running container.
+
+    With --from, SOURCE is read from a backup or a restore point, and the live data is not touched.
+    `edgectl volumes browse` lists what is there. Nothing is written unless everything arrives.
 
     Folders are copied recursively, and a local FOLDER/. copies only the contents. If TARGET is a
     folder, the copy is placed inside it. A file appears only once it is complete.
@@ -80,8 +90,13 @@ def cp(  # noqa: PLR0913 - one for each option
         if is_archive and not (_is_volume(name) and path == "/"):
             problem = "cannot use --archive except for a whole volume"
             raise CommandExit(ExitCode.USAGE, f"{problem}: write volume/DEPLOYMENT/VOLUME@NODE:/")
+    if version is not None and not (start and _is_volume(start[0])):
+        problem = "cannot use --from except to copy from a volume"
+        raise CommandExit(ExitCode.USAGE, f"{problem}: write volume/DEPLOYMENT/VOLUME:/PATH")
     with open_fleet(opts.context) as fleet:
-        if is_archive and start is not None:
+        if version is not None and start is not None:
+            _download_version(fleet, start, version, Path(target), is_archive=is_archive)
+        elif is_archive and start is not None:
             backups.save_volume(fleet, start[0], Path(target))
         elif is_archive and end is not None:
             backups.restore_volume(fleet, Path(source), end[0], exclude, merge=merge)
@@ -133,6 +148,36 @@ def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
     if _is_volume(remote) and destination.is_dir():
         terminal.print_message(PLAIN_COPY_WARNING)
     terminal.print_message(f"copied {path} from {remote_name} to {destination}")
+
+
+def _download_version(
+    fleet: Fleet,
+    source: tuple[str, str],
+    wanted: VersionId | When,
+    target: Path,
+    *,
+    is_archive: bool,
+) -> None:
+    version = version_files.find_version(fleet, source[0], wanted)
+    row = version.row
+    path = posixpath.normpath(f"/{source[1].lstrip('/')}")
+    name = f"{row.deployment}-{row.volume}.tar" if is_archive else posixpath.basename(path)
+    destination = target / (name or row.version_of) if target.is_dir() else target
+    terminal.print_message(f"reading {version.title}")
+    with version_files.open_files(fleet, row, path) as stream:
+        if is_archive:
+            archive.save(stream, destination)
+        else:
+            for skipped in archive.unpack_complete(stream, destination):
+                terminal.print_message(f"skipped {skipped}")
+    terminal.print_message(f"copied {path} to {destination}")
+    if path == "/":
+        terminal.print_message(f"to replace the live data with it: {versions.promote_command(row)}")
+    elif version.current_node:
+        local = f"{destination}/." if destination.is_dir() else str(destination)
+        live = f"volume/{row.deployment}/{row.version_of}@{version.current_node}:{path}"
+        command = shlex.join(("edgectl", "cp", f"./{local}" if local[0] == "-" else local, live))
+        terminal.print_message(f"to put it back: {command}")
 
 
 def _upload(

@@ -8,6 +8,7 @@ import click
 from edge.remote.bodies import PromoteVolumeRequest
 from edge.tools.ctl.commands.accept_loss import accept_loss
 from edge.tools.ctl.commands.shared import backups
+from edge.tools.ctl.commands.volumes_browse import browse
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.options import (
@@ -80,6 +81,7 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...], site: str) -> No
 
 
 manage_volumes.add_command(accept_loss)
+manage_volumes.add_command(browse)
 
 
 @manage_volumes.command()

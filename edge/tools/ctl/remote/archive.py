@@ -146,6 +146,40 @@ def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
         raise ConfigError(problem) from error
 
 
+def unpack_complete(stream: ByteStream, target: Path) -> list[str]:
+    """Extract the stream to ``target`` only once all of it has arrived; return what was skipped.
+
+    The files are staged beside or in ``target``, and merged into it if it is a folder.
+    """
+    try:
+        parent = target if target.is_dir() else target.parent
+        with tempfile.TemporaryDirectory(prefix=".tutti-cp-", dir=parent) as staging:
+            staged = Path(staging, "files")
+            skipped = list(unpack(stream, staged))
+            while stream.take() is not None:  # raises if the call fails
+                pass
+            for source, destination in list(_plan_moves(staged, target)):
+                source.replace(destination)
+    except OSError as error:
+        raise ConfigError(f"cannot write {target}: {error.strerror or error}") from error
+    return skipped
+
+
+def _plan_moves(source: Path, target: Path) -> Iterator[tuple[Path, Path]]:
+    """Yield the renames that merge ``source`` into ``target``, never through a symlink."""
+    is_folder = source.is_dir(follow_symlinks=False)
+    if os.path.lexists(target) and is_folder != target.is_dir(follow_symlinks=False):
+        problem = f"cannot write {target}: it is {'not ' if is_folder else ''}a folder"
+        raise ConfigError(f"{problem}; nothing was changed")
+    if is_folder and target.exists():
+        for entry in source.iterdir():
+            yield from _plan_moves(entry, target / entry.name)
+    elif target.exists() and not (target.is_file() or target.is_symlink()):
+        raise ConfigError(f"cannot write {target}: it is not a regular file")
+    else:
+        yield source, target
+
+
 def receive(stream: ByteStream, write: Callable[[bytes], object]) -> None:
     """Pass an archive to ``write``; raise if it is incomplete or the remote call fails.
 

@@ -158,12 +158,12 @@ class DeviceStream:
 
     def read_all(self, limit: int, idle_timeout: float | None) -> bytes:
         """Return the whole response; raise `WireError` if it exceeds ``limit`` bytes."""
-        response = b""
+        response = bytearray()
         while (chunk := self.take(idle_timeout)) is not None:
             response += chunk
             if len(response) > limit:
                 raise WireError(f"the response exceeds {limit // MIB} MiB")
-        return response
+        return bytes(response)
 
     def wait_for_end(self) -> None:
         """Discard the remaining input until the call ends; raise if it fails."""

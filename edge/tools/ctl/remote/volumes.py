@@ -18,7 +18,7 @@ from edge.remote.bodies import (
     VolumeRequest,
 )
 from edge.status import report_texts
-from edge.tools.ctl.fleet import device_rows
+from edge.tools.ctl.fleet import device_rows, sites
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.remote import call_client, fanout
@@ -29,6 +29,7 @@ from edge.tools.ctl.volumes.rows import (
     BackupRow,
     FleetVolumes,
     PointRow,
+    VersionRow,
     VolumeRow,
     backup_rows,
     point_rows,
@@ -91,6 +92,18 @@ def accessible_devices(fleet: Fleet, rows: Iterable[NodeRow]) -> set[str]:
     scope = fleet.local_operator.scope
     members = (each for each in rows if each.state != "revoked")
     return {e.name for e in members if authority.scope_covers_device(scope, e.site, e.labels)}
+
+
+def list_named_volume(fleet: Fleet, name: str) -> tuple[VolumeRequest, FleetVolumes]:
+    """Parse ``DEPLOYMENT/VOLUME[@NODE|~SITE]``, and list the volumes of the devices it names."""
+    reference, has_site, site = name.partition("~")
+    volume, node = parse_reference(name if "@" in name else reference)
+    nodes = [node] if node else []
+    if has_site:
+        nodes = [each.name for each in sites.require_site(fleet.snapshot.nodes(), site)]
+        if not nodes:
+            raise not_found(f"cannot find {volume.title}: all devices of site {site} are revoked")
+    return volume, list_volumes(fleet, nodes, has_sizes=False)
 
 
 def remove_files(
@@ -239,14 +252,16 @@ def locate_volume_or_copies(fleet: Fleet, name: str) -> tuple[VolumeRequest, str
 
     A name that includes the device may be that of a volume that does not exist yet.
     """
+    if "@" not in name:
+        volume, listing = list_named_volume(fleet, name)
+        row = find_volume(listing, volume)
+        return volume, row.node, [row] if row.is_copy else []
     volume, node = parse_reference(name)
-    if not node:
-        rows = [find_volume(list_volumes(fleet, (), has_sizes=False), volume)]
-    elif any(row.name == node and row.data for row in fleet.snapshot.nodes()):
+    if any(row.name == node and row.data for row in fleet.snapshot.nodes()):
         rows = rows_for_volume(list_volumes(fleet, (node,), has_sizes=False).volumes, volume)
     else:
         rows = []  # the device has no copies, so a remote call is saved
-    return volume, node or rows[0].node, rows if all(each.is_copy for each in rows) else []
+    return volume, node, rows if all(each.is_copy for each in rows) else []
 
 
 def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
@@ -256,19 +271,31 @@ def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
     """
     rows = rows_for_volume(listing.volumes, wanted)
     rows = [each for each in rows if not each.is_copy] or rows
-    errors = (f"{node}: {why}" for node, why in listing.unheard.items())
-    unlisted = join_truncated(errors, separator="; ")
-    if not rows and unlisted:
-        raise CommandExit(ExitCode.FAILURE, f"cannot find {wanted.title} ({unlisted})")
+    require_found(listing, wanted, rows)
+    if len({row.node for row in rows}) > 1 or listing.unheard:
+        raise ambiguous_volume(listing, wanted, rows)
+    return rows[0]
+
+
+def require_found(listing: FleetVolumes, wanted: VolumeRequest, rows: Sequence[VersionRow]) -> None:
+    """Raise if a volume has no ``rows``; it is only "not found" if all devices have answered."""
+    if not rows and listing.unheard:
+        raise CommandExit(ExitCode.FAILURE, f"cannot find {wanted.title} ({_unlisted(listing)})")
     if not rows:
         raise not_found(f"cannot find {wanted.title}; see `edgectl volumes`")
-    if len({row.node for row in rows}) > 1 or unlisted:
-        why = (
-            f"unreachable devices may have it too ({unlisted})"
-            if unlisted
-            else "several devices have it"
-        )
-        problem = f"cannot choose a device for {wanted.title}: {why}"
-        choices = join_truncated(row.name for row in rows)
-        raise CommandExit(ExitCode.USAGE, f"{problem}; name one: {choices}")
-    return rows[0]
+
+
+def ambiguous_volume(
+    listing: FleetVolumes, wanted: VolumeRequest, rows: Iterable[VersionRow]
+) -> CommandExit:
+    why = "several devices have it"
+    if listing.unheard:
+        why = f"unreachable devices may have it too ({_unlisted(listing)})"
+    problem = f"cannot choose a device for {wanted.title}: {why}"
+    choices = join_truncated(dict.fromkeys(row.name for row in rows))
+    return CommandExit(ExitCode.USAGE, f"{problem}; name one: {choices}")
+
+
+def _unlisted(listing: FleetVolumes) -> str:
+    errors = (f"{node}: {why}" for node, why in listing.unheard.items())
+    return join_truncated(errors, separator="; ")

@@ -11,7 +11,7 @@ from edge.util.units import format_duration
 
 def find_version(listing: FleetVolumes, volume: VolumeRequest, version: str) -> VersionRow:
     """Return the version of a volume that has this ID; raise if no device has listed it."""
-    rows = _versions_of(listing, volume)
+    rows = versions_of(listing, volume)
     # A point that was dropped may have been taken again.
     if matches := [row for row in rows if row.id == version]:
         return max(matches, key=_is_complete)
@@ -23,7 +23,7 @@ def find_version(listing: FleetVolumes, volume: VolumeRequest, version: str) -> 
 
 def newest_version(listing: FleetVolumes, volume: VolumeRequest) -> VersionRow | None:
     """Return the newest complete version of a volume, as far as the times are known."""
-    rows = list(filter(_is_complete, _versions_of(listing, volume)))
+    rows = list(filter(_is_complete, versions_of(listing, volume)))
     backups = [row for row in rows if isinstance(row, BackupRow)]  # the newest comes first
     local = [row for row in rows if not isinstance(row, BackupRow)]
     return max((*local, *backups[:1]), key=lambda row: row.time or 0.0, default=None)
@@ -116,7 +116,7 @@ def removal_warnings(listing: FleetVolumes, row: VolumeRow) -> Iterator[str]:
         yield f"this also deletes the restore points on {row.node}: {join_truncated(points)}"
 
 
-def _versions_of(listing: FleetVolumes, volume: VolumeRequest) -> list[VersionRow]:
+def versions_of(listing: FleetVolumes, volume: VolumeRequest) -> list[VersionRow]:
     own = (row for row in listing.versions if row.deployment == volume.deployment)
     return [row for row in own if volume.volume in {row.volume, row.version_of}]
 

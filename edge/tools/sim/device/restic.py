@@ -2,7 +2,7 @@
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Callable, Collection, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
 from random import Random
@@ -124,6 +124,9 @@ class SimRestic:
             self._storage.copies[folder] = SimCopy(files=damaged, snapshot=copy.snapshot)
             await self._request(TRANSFER_SECONDS, TRANSFER_TIMEOUT)
             self._storage.copies[folder] = replace(copy, files=dict(copy.files))
+
+    def stream(self, arguments: tuple[str, ...]) -> AsyncGenerator[bytes]:
+        raise BackupError("local", f"the simulator's snapshots have no files to {arguments[0]}")
 
     async def forget(self, snapshot_ids: Sequence[str]) -> None:
         await self._request()

@@ -13,7 +13,7 @@ from node.replication.engine.points import catalogue, delta_file, store, trees
 from node.replication.engine.points.catalogue import Chain, Layer
 from node.replication.engine.points.delta_file import DamagedDeltaError
 from node.replication.engine.points.folder import STORAGE_ERRORS, PointFolder
-from node.replication.engine.points.trees import TreeWriter
+from node.replication.engine.points.trees import Selection, TreeWriter
 from node.replication.model.models import VolumeSpec
 
 
@@ -30,7 +30,8 @@ def export(
     try:
         target.delete()
         files.make_folder(target.data)
-        writer = TreeWriter(target.data, check=check)
+        selection = Selection(tuple(map(str.encode, job.steps)), job.is_listing)
+        writer = TreeWriter(target.data, check=check, selection=selection)
         with folder.locked():
             volumes = (_export_point if job.point else _export_copy)(job, folder, writer)
         for volume in volumes:
@@ -83,9 +84,19 @@ def _restore(folder: PointFolder, chain: Chain, layer: Layer, writer: TreeWriter
     except DamagedDeltaError as error:
         folder.save(folder.draft().drop_delta(error.name))
         raise
-    if trees.volume_digest(writer.folder, chain.volume.name) != layer.digest:
+    if writer.selection != trees.EVERYTHING:
+        _require_unchanged_base(folder, chain)
+    elif trees.volume_digest(writer.folder, chain.volume.name) != layer.digest:
         folder.save(folder.draft().drop_layers([layer], catalogue.BASE_CHANGED))
         raise StoreError(f"restore point {layer.point.id} was dropped: {catalogue.BASE_CHANGED}")
+
+
+def _require_unchanged_base(folder: PointFolder, chain: Chain) -> None:
+    """Check a base by its files' sizes and times, because a digest needs the whole volume."""
+    if store.is_base_changed(folder, chain) or (
+        not chain.base and CopyStore(folder.store / chain.copy).has_changed_files()
+    ):
+        raise StoreError(f"cannot read the restore point: {catalogue.BASE_CHANGED}")
 
 
 def _require_not_dropped(job: ExportJob, folder: PointFolder) -> None:

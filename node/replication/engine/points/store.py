@@ -175,11 +175,11 @@ def drop_unusable(folder: PointFolder, draft: Catalogue) -> Catalogue:
 
 def drop_changed_bases(folder: PointFolder, draft: Catalogue) -> Catalogue:
     """Drop the points in whose frozen base files were added, removed or written to."""
-    changed = [each for each in draft.chains if _is_base_changed(folder, each)]
+    changed = [each for each in draft.chains if is_base_changed(folder, each)]
     return draft.drop_layers(catalogue.kept_layers(changed), catalogue.BASE_CHANGED)
 
 
-def _is_base_changed(folder: PointFolder, chain: Chain) -> bool:
+def is_base_changed(folder: PointFolder, chain: Chain) -> bool:
     if not chain.base or chain.base_checksum is None or chain.next_base:
         return False
     return chain.base_checksum != trees.volume_checksum(folder.base_of(chain), chain.volume.name)

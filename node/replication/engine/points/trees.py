@@ -78,12 +78,33 @@ def children(entry: TreeEntry) -> Iterator[TreeEntry]:
                     yield child
 
 
-def entries(base: Path, volume: str) -> Iterator[TreeEntry]:
-    """Yield all entries of a volume, each folder after its contents."""
+class Selection(NamedTuple):
+    """A path in a volume, with the folders above it and everything below it."""
+
+    steps: tuple[bytes, ...] = ()
+    is_listing: bool = False
+    """Whether it ends at the path's own entries, and has no contents of files."""
+
+    def includes(self, path: bytes) -> bool:
+        names = path.split(b"/")[1:]  # the first is the volume's
+        if self.is_listing and len(names) > len(self.steps) + 1:
+            return False
+        return all(name == step for name, step in zip(names, self.steps, strict=False))
+
+    def needs(self, change: Operation) -> bool:
+        return self.includes(change.path) and not (self.is_listing and isinstance(change, Write))
+
+
+EVERYTHING = Selection()
+
+
+def entries(base: Path, volume: str, selection: Selection = EVERYTHING) -> Iterator[TreeEntry]:
+    """Yield the selected entries of a volume, each folder after its contents."""
 
     def visit(entry: TreeEntry) -> Iterator[TreeEntry]:
         for child in children(entry):
-            yield from visit(child)
+            if selection.includes(child.path):
+                yield from visit(child)
         yield entry
 
     with open_folder(base) as root, open_child(root, volume.encode()) as top:
@@ -182,14 +203,16 @@ class TreeWriter(NamedTuple):
     """The space that must stay free besides the reserve."""
     check: Callable[[], None] = lambda: None
     """Raises if the job was cancelled."""
+    selection: Selection = EVERYTHING
 
     def clone(self, base: Path, volume: str) -> None:
         """Copy a volume, with reflinks if the file system has them."""
-        remaining = volume_size(base, volume)
+        remaining = sum(each.size for each in entries(base, volume, self.selection))
         with Applier(self.folder, keeps_set_id=True) as applier:
-            for entry in entries(base, volume):
+            for entry in entries(base, volume, self.selection):
                 self._apply(applier, [Put(entry.path, entry.shape)])
-                if entry.shape.size and not applier.reflink(entry.path, entry.descriptor):
+                has_contents = entry.shape.size and not self.selection.is_listing
+                if has_contents and not applier.reflink(entry.path, entry.descriptor):
                     needed = Growth(self.spared.size + remaining, self.spared.inodes)
                     copy_store.require_space(self.folder, needed)  # before the time is spent
                     self._apply(applier, file_contents(entry))
@@ -198,7 +221,7 @@ class TreeWriter(NamedTuple):
 
     def apply(self, changes: Iterable[Operation]) -> None:
         with Applier(self.folder, keeps_set_id=True) as applier:
-            self._apply(applier, changes)
+            self._apply(applier, filter(self.selection.needs, changes))
 
     def _apply(self, applier: Applier, changes: Iterable[Operation]) -> None:
         for batch in snapshots.batches(changes):

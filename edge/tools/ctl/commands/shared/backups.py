@@ -93,7 +93,7 @@ def _locate_backup_source(
         row = versions.find_version(listing, volume, version)
     problem = f"cannot back up {row.name}"
     if isinstance(row, BackupRow):
-        advice = f"read it with `restic restore {row.id}`, or use `edgectl volumes promote --from`"
+        advice = f"use `edgectl cp --archive volume/{row.name}:/ FILE --from {row.id}`"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {row.id} is not on a device; {advice}")
     versions.require_complete(row, problem)
     if source := versions.standby_source(row):

@@ -4,7 +4,7 @@ Everything else uses `node.containers.podman_api`, which reads whole responses.
 """
 
 import asyncio
-from collections.abc import Awaitable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from urllib.parse import quote, urlencode, urlsplit
@@ -18,6 +18,9 @@ from node.containers.podman_api import API_VERSION, HTTP_BAD_REQUEST, HTTP_NOT_F
 from node.device.http_messages import ClientExchange
 
 CHUNK_SIZE = 16 * 1024
+FRAME_HEADER_BYTES = 8
+STDERR = b"\x02"
+UPGRADE_HEADERS = frozendict({"Connection": "Upgrade", "Upgrade": "tcp"})
 ERROR_BODY_MAX = 64 * 1024  # bytes
 
 
@@ -101,6 +104,22 @@ class PodmanStream:
     def close(self) -> None:
         """Close the connection."""
         self.writer.close()
+
+
+async def read_frames(
+    reader: asyncio.StreamReader, size_max: int = CHUNK_SIZE
+) -> AsyncIterator[tuple[bool, bytes]]:
+    """Yield the output of a program without a terminal, and whether each part is from stderr."""
+    with suppress(asyncio.IncompleteReadError):  # it ended
+        while True:
+            head = await reader.readexactly(FRAME_HEADER_BYTES)
+            left = int.from_bytes(head[4:], "big")
+            while left:
+                content = await reader.read(min(left, size_max))
+                if not content:
+                    return
+                left -= len(content)
+                yield head[:1] == STDERR, content
 
 
 async def send_request(podman: str, request: StreamingRequest) -> PodmanStream:
