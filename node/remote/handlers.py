@@ -33,8 +33,14 @@ from node.remote import (
 )
 from node.remote.call import HandlerSpec, RemoteCall
 from node.remote.stream import CallStream
-from node.remote.volumes import version_reading
-from node.remote.volumes import folder_import, full_disk, volume_admin, volume_copy, volume_listing
+from node.remote.volumes import (
+    folder_import,
+    full_disk,
+    version_reading,
+    volume_admin,
+    volume_copy,
+    volume_listing,
+)
 
 type Handler = Callable[[RemoteCall, CallStream], Awaitable[None]]
 
@@ -94,13 +100,14 @@ HANDLERS: Mapping[str, HandlerSpec] = frozendict(
         "volume-backup": HandlerSpec(
             serve=volume_copy.back_up_volume, targets_container=False, volume=BackUpVolumeRequest
         ),
+        "volume-browse": HandlerSpec(
+            serve=version_reading.list_files, targets_container=False, volume=ReadVersionRequest
+        ),
         "volume-import": HandlerSpec(
             serve=_changing_volumes(folder_import.import_folder),
             targets_container=False,
             targets_host=True,
             volume=ImportFolderRequest,
-        "volume-browse": HandlerSpec(
-            serve=version_reading.list_files, targets_container=False, volume=ReadVersionRequest
         ),
         "volume-in": HandlerSpec(
             serve=_changing_volumes(volume_copy.copy_into_volume),

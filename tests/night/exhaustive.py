@@ -418,6 +418,12 @@ STORAGE_PARTS = {
         integration("backup_replacements backup_exclusions backup_jobs backup_promotions"),
         ("node/backup", "hub/placement/restores.py", "hub/fleet/backup_records.py"),
     ),
+    "backup-files": Part(
+        10,
+        "single files return from backups and restore points, through edgectl and the console",
+        integration("backup_files"),
+        ("node/backup", "node/remote/volumes", "edge/tools/ctl/remote", "edge/tools/ctl/dashboard"),
+    ),
     "backup-units": Part(
         15,
         "a backup, a wipe and a restore under systemd",

@@ -1,7 +1,7 @@
 """The deployment page: rollout waves, changes, revisions and operator commands."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -95,6 +95,8 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     differences: Sequence[DiffRow]
     steps: Sequence[SuggestedAction]
     machines: Sequence[str]
+    with_backups: Collection[str]
+    """The workloads that have backups or restore points."""
     revisions: Sequence[RevisionEntry]
 
     @property
@@ -156,6 +158,7 @@ def build_page(
         more_leaders=len(leaders[PAGE_SIZE:]),
         differences=changes,
         steps=tuple(_steps(row)) if is_staged else (),
+        with_backups={each.name for each in newest.workloads if each.backup or each.replicate},
         machines=[f"{name}/{each.name}" for each in newest.workloads if each.disk],
         revisions=revision_list.list_revisions(snapshot, row, summary),
     )

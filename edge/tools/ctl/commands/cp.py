@@ -86,13 +86,10 @@ def cp(  # noqa: PLR0913 - one for each option
     if exclude and (start or not Path(source).is_dir() or "/" in "".join(exclude)):
         problem = "cannot use --exclude except to copy a local folder"
         raise CommandExit(ExitCode.USAGE, f"{problem}, with a name that has no slash")
-    for name, path in filter(None, (start, end)):
-        if is_archive and not (_is_volume(name) and path == "/"):
-            problem = "cannot use --archive except for a whole volume"
-            raise CommandExit(ExitCode.USAGE, f"{problem}: write volume/DEPLOYMENT/VOLUME@NODE:/")
-    if version is not None and not (start and _is_volume(start[0])):
-        problem = "cannot use --from except to copy from a volume"
-        raise CommandExit(ExitCode.USAGE, f"{problem}: write volume/DEPLOYMENT/VOLUME:/PATH")
+    if is_archive and not all(_is_volume(e[0]) and e[1] == "/" for e in (start, end) if e):
+        problem = "cannot use --archive except for a whole volume"
+        raise CommandExit(ExitCode.USAGE, f"{problem}: write volume/DEPLOYMENT/VOLUME@NODE:/")
+    _check_version_source(start, version)
     with open_fleet(opts.context) as fleet:
         if version is not None and start is not None:
             _download_version(fleet, start, version, Path(target), is_archive=is_archive)
@@ -115,6 +112,12 @@ def parse_remote_path(text: str) -> tuple[str, str] | None:
         problem = f"cannot copy {text!r}: use an absolute path"
         raise CommandExit(ExitCode.USAGE, f"{problem}: {match[1]}:/{match[2]}")
     return match[1], match[2]
+
+
+def _check_version_source(source: tuple[str, str] | None, version: VersionId | When | None) -> None:
+    if version is not None and not (source and _is_volume(source[0])):
+        problem = "cannot use --from except to copy from a volume"
+        raise CommandExit(ExitCode.USAGE, f"{problem}: write volume/DEPLOYMENT/VOLUME:/PATH")
 
 
 def _is_volume(name: str) -> bool:
@@ -160,7 +163,7 @@ def _download_version(
 ) -> None:
     version = version_files.find_version(fleet, source[0], wanted)
     row = version.row
-    path = posixpath.normpath(f"/{source[1].lstrip('/')}")
+    path = version_files.normalise_path(source[1])
     name = f"{row.deployment}-{row.volume}.tar" if is_archive else posixpath.basename(path)
     destination = target / (name or row.version_of) if target.is_dir() else target
     terminal.print_message(f"reading {version.title}")

@@ -33,7 +33,7 @@ def browse(opts: GlobalOptions, name: str, version: VersionId | When | None) -> 
             return
         chosen = version_files.find_version(fleet, name, version)
         terminal.print_message(f"reading {chosen.title}")
-        files = version_files.list_files(fleet, chosen.row, f"/{path.lstrip('/')}")
+        files = version_files.list_files(fleet, chosen.row, version_files.normalise_path(path))
     lines = (
         (
             f"{each.name}/" if each.kind == "folder" else each.name,

@@ -22,6 +22,7 @@ from edge.remote import exec_stream
 from edge.remote.bodies import DeviceLogsRequest
 from edge.tools.ctl.actions import devices, reboots, replicas, rollouts
 from edge.tools.ctl.actions import secrets as secret_actions
+from edge.tools.ctl.dashboard import console_backups
 from edge.tools.ctl.deploy.previews import brief_text, data_warnings
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.logs import selection
@@ -29,7 +30,7 @@ from edge.tools.ctl.logs.formatting import LogFormatter
 from edge.tools.ctl.logs.lines import LogTarget
 from edge.tools.ctl.logs.log_printer import LogPrinter
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.tools.ctl.remote import call_client
+from edge.tools.ctl.remote import call_client, targets
 from edge.tools.ctl.remote.stream import DeviceStream
 from edge.tools.ctl.rollout.control import RolloutAction
 
@@ -44,6 +45,9 @@ class Output(Protocol):
 
     past_lines: int
     """How many earlier lines of each log the operator has asked for."""
+
+    def send(self, **fields: object) -> None:
+        """Send a message to the page's script."""
 
     def write(self, text: str) -> None:
         """Append a program's output."""
@@ -78,7 +82,7 @@ class Proposal(Struct, frozen=True, kw_only=True):
 
 def prepare(fleet: Fleet, action: str, target: str) -> Proposal:
     """Prepare an action without signing anything; raise if it is not possible now."""
-    is_replica = action in {"logs", "restart", "run"} and names.SLOT.fullmatch(target)
+    is_replica = action in {"logs", "restart", "run", "backups"} and names.SLOT.fullmatch(target)
     if action not in ACTIONS or not (is_replica or names.is_name(target)):
         raise ConfigError("this link has an unknown action or target; upgrade edgectl")
     fleet.snapshot.trusted_keys()
@@ -203,6 +207,19 @@ def _copy_output(output: Output, stream: DeviceStream) -> int:
     return code
 
 
+def _backups(fleet: Fleet, slot: str) -> Proposal:
+    row = targets.pick_replica(call_client.candidate_replicas(fleet, slot), slot)
+    site = fleet.ledger.site_of(call_client.verify_enrolment(fleet, row.node).device)
+    return Proposal(
+        title=f"Backups of {slot}",
+        button="Browse",
+        lines=[f"Browse and download the files of backups and restore points at site {site}."],
+        back=f"/deployments/{names.deployment_of(slot)}",
+        content=site,
+        submit=partial(console_backups.send_versions, fleet, slot, site),
+    )
+
+
 def _approve(fleet: Fleet, name: str) -> Proposal:
     """Approve a device if necessary, and send its secrets; a retry does the remaining part."""
     (device,) = devices.find_devices(fleet, (name,))
@@ -304,6 +321,7 @@ ACTIONS: Mapping[str, Callable[[Fleet, str], Proposal]] = {
     "device-logs": _device_logs,
     "restart": _restart,
     "run": _run,
+    "backups": _backups,
     "approve": _approve,
     "reboot": _reboot,
     "pause": partial(_control, "pause"),

@@ -9,7 +9,7 @@ import os
 import selectors
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from importlib import resources
 from threading import Lock
@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl
 import msgspec
 
 from edge.errors import ConfigError, EdgeError
-from edge.tools.ctl.dashboard import console_actions
+from edge.tools.ctl.dashboard import console_actions, console_backups
 from edge.tools.ctl.dashboard.access_control import LOGIN_PATH, TOKEN_HEADER, BrowserRequest, User
 from edge.tools.ctl.dashboard.console_actions import (
     PAST_LOG_LINES,
@@ -48,11 +48,17 @@ FILES = {
     "/": ("edge.tools", "ctl/dashboard/static/console.html", HTML_CONTENT_TYPE),
     pages.CONSOLE_PATH: ("edge.tools", "ctl/dashboard/static/console.html", HTML_CONTENT_TYPE),
     "/console.js": ("edge.tools", "ctl/dashboard/static/console.js", "text/javascript"),
+    "/backups.js": ("edge.tools", "ctl/dashboard/static/backups.js", "text/javascript"),
     "/console.css": ("edge.tools", "ctl/dashboard/static/console.css", "text/css"),
     "/tutti.css": ("hub", "dashboard/static/tutti.css", "text/css"),
     "/icon.svg": ("hub", "dashboard/static/icon.svg", "image/svg+xml"),
 }
 """URL path → package, file and media type. All are part of edgectl's own installation."""
+BACKUP_REQUESTS = {
+    "/files": console_backups.send_folder,
+    "/download": console_backups.send_download,
+}
+"""These only read, and no link leads to them, so they need no ticket."""
 
 type FleetFactory = Callable[[UserInterface], Fleet]
 
@@ -150,6 +156,11 @@ class ConsoleServer(LocalServer):
             with self.lock:
                 self._running.remove(page)
         page.send(**result)
+
+    def read_backup(self, page: PageStream, path: str, query: Mapping[str, str]) -> None:
+        with self._open_fleet_for(page) as fleet:
+            BACKUP_REQUESTS[path](fleet, query, page)
+        page.send(done=True)
 
     def _open_fleet_for(self, page: PageStream) -> Fleet:
         fleet = self._open_fleet(page)
@@ -250,6 +261,8 @@ class _ConsoleHandler(LocalHandler):
             elif path == "/submit":
                 page.past_lines = PAST_LOG_LINES_CHOICES.get(query.get("lines", ""), PAST_LOG_LINES)
                 self.server.submit(page, query.get("ticket", ""), query.get("typed", ""))
+            elif path in BACKUP_REQUESTS:
+                self.server.read_backup(page, path, query)
             else:
                 page.send(error="unknown request; reload the page")
         except EdgeError as error:

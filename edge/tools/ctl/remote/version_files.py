@@ -1,5 +1,6 @@
 """Finds a backup, a restore point or another version of a volume, and reads its files."""
 
+import posixpath
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
@@ -101,6 +102,11 @@ def _require_one_owner(fleet: Fleet, listing: FleetVolumes, volume: VolumeReques
     if len(sites) > 1 or has_several or listing.unheard:
         choices = version_choice.earlier_versions(rows) or rows
         raise volumes.ambiguous_volume(listing, volume, choices)
+
+
+def normalise_path(path: str) -> str:
+    """Return an absolute path without ``..``, which ends at the volume's root."""
+    return posixpath.normpath(f"/{path.lstrip('/')}")
 
 
 @contextmanager

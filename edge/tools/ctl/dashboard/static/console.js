@@ -1,5 +1,7 @@
 // The console's page. Text from the hub and from devices is only ever inserted as text.
 
+import * as backups from "./backups.js";
+
 const $ = (selector) => document.querySelector(selector);
 
 // A page of the hub could open this one under the pointer, just before a click.
@@ -18,6 +20,8 @@ const REASONS = {
 const query = new URLSearchParams(location.search);
 const action = query.get("action") ?? "";
 const isLog = action.endsWith("logs");
+const isBackups = action === "backups";
+let result = ""; // shown instead of "Done."
 let dashboard = "";
 let ticket = "";
 let chunks = []; // the output; each of a log's chunks is one line
@@ -52,14 +56,17 @@ async function* call(path, parameters) {
 
 async function send(path, parameters = {}) {
   ticket = "";
-  clearOutput();
-  setState("loading", "wait", "Checking…");
+  result = "";
+  const isBrowsing = ["/files", "/download"].includes(path);
+  if (!isBrowsing) clearOutput();
+  setState(isBrowsing ? "running" : "loading", "wait", isBrowsing ? "Reading…" : "Checking…");
   try {
     for await (const message of call(path, parameters)) handle(message);
   } catch (error) {
     if (error.name === "AbortError") setState("stopped", "inactive", "Stopped.");
   }
   if (["loading", "running"].includes(document.body.dataset.state)) setState("lost", "offline", CONNECTION_LOST);
+  if (isBackups && path === "/submit" && document.body.dataset.state === "done") backups.openFolder();
 }
 
 function handle(message) {
@@ -76,11 +83,21 @@ function handle(message) {
     showPreview(message.preview, message.reason);
   } else if (message.started) {
     clearOutput(); // the preview already has the messages so far
-    $("#preview").hidden = isLog;
+    $("#preview").hidden = isLog || isBackups;
     $("#log-tools").hidden = !isLog;
     setState("running", "busy", isLog ? "Following. Times are in UTC." : "In progress…");
+  } else if (message.versions) {
+    backups.showVersions(message.versions, send);
+  } else if (message.folder) {
+    backups.showFolder(message.folder);
+    result = "Choose a file to download. The live data stays as it is.";
+  } else if (message.content) {
+    setState("running", "busy", `Downloading… ${(backups.receive(message.content) / 2 ** 20).toFixed(1)} MiB`);
+  } else if (message.save) {
+    save(backups.takeDownload(), message.save);
+    result = `Downloaded ${message.save}.`;
   } else if (message.done) {
-    setState("done", "ok", isLog ? "The log has ended." : "Done.");
+    setState("done", "ok", isLog ? "The log has ended." : result || "Done.");
   } else if (message.error) {
     setState("failed", "down", message.error);
   }
@@ -100,7 +117,9 @@ function setState(state, badge, text) {
   $("#submit").hidden = state !== "preview";
   $("#question").hidden = state !== "preview" || !$("#question b").textContent;
   $("#past-lines").hidden = state !== "preview" || !isLog;
-  $("#stop").hidden = state !== "running" || !isLog;
+  $("#stop").hidden = state !== "running" || !(isLog || isBackups);
+  $("#backups").disabled = state === "running";
+  if (state === "loading") $("#backups").hidden = true;
   $("#again").hidden = !action || !["failed", "stopped", "lost"].includes(state);
   restartFocusDelay();
 }
@@ -184,9 +203,14 @@ function applyFilter() {
 }
 
 function download() {
+  const log = new Blob([dropNotice.data, outputText(chunks.filter(isShown))], { type: "text/plain" });
+  save(log, `${query.get("target").replace(/[^a-z0-9]+/g, "-")}.log`);
+}
+
+function save(blob, name) {
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([dropNotice.data, outputText(chunks.filter(isShown))], { type: "text/plain" }));
-  link.download = `${query.get("target").replace(/[^a-z0-9]+/g, "-")}.log`;
+  link.href = URL.createObjectURL(blob);
+  link.download = name;
   link.click();
   URL.revokeObjectURL(link.href);
 }
