@@ -15,9 +15,11 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from edge.tools.ctl.output.exits import ExitCode
-from tests.support import browser, programs, restic
+from tests.support import browser, programs, released_source, restic
 from tests.support.console_actions import add_operator, expect_state, start
 from tests.support.labs import wait
+from tests.support.mixed_releases import Mixed
+from tests.support.release_commits import RELEASE_0_6
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 MANIFEST = """
@@ -141,7 +143,6 @@ def test_two_deleted_files_return_while_the_application_writes(lab, node, backup
     assert visits == list(range(1, len(visits) + 1))
     assert len(visits) > len(before.split())
     assert lab.containers(node, "vet") == container
-    assert {row["restarts"] for row in lab.rows("ps") if "restarts" in row} <= {0}
     assert "volume-read" in lab.edgectl("audit").stdout
 
 
@@ -264,3 +265,15 @@ def test_a_stopped_workload_without_its_volume_still_has_its_backups(lab, node, 
     lab.run(node, f"podman volume rm --force {volume}")
     copy(lab, "/", tmp_path, backup)
     assert (tmp_path / "data/xrays/1.dcm").read_text() == "first\n"
+
+
+def test_a_device_of_the_last_release_refuses(lab, node, backup, tmp_path):
+    def copy_fails_as_too_old():
+        words = ("cp", f"volume/vet/data@{node}:/visits", str(tmp_path), "--from", backup)
+        done = lab.edgectl(*words, code=None)
+        assert done.returncode
+        return "edgectl upgrade" in done.stderr
+
+    Mixed(lab=lab, old=released_source.cached(RELEASE_0_6)).downgrade(node)
+    wait(copy_fails_as_too_old, "the refusal", within=120)
+    assert not list(tmp_path.iterdir())

@@ -153,9 +153,9 @@ class Engine:
     def points(self) -> tuple[jobs.PointInfo, ...]:
         return self.run(jobs.PointsJob(), jobs.POINTS_FOLDER).points
 
-    def export(self, point: str, volume: str = VOLUME, deployment: str = "till") -> Path:
+    def export(self, point: str, volume: str = VOLUME, deployment: str = "till", **part) -> Path:
         """Return a folder with one volume of a restore point; the next export replaces it."""
-        self.run(jobs.ExportJob(deployment, (volume,), point), EXPORT_NAME)
+        self.run(jobs.ExportJob(deployment, (volume,), point, **part), EXPORT_NAME)
         return self.store / EXPORT_NAME / jobs.DATA_FOLDER / volume
 
     def _serve(self, daemon: socket.socket) -> None:

@@ -39,7 +39,7 @@ class Page(Protocol):
 def send_versions(fleet: Fleet, slot: str, site: str, page: Page) -> None:
     """Send the backups and restore points of a replica's deployment at its site, newest first."""
     own_node = slot.partition("@")[2]
-    at_site = [each.name for each in sites.require_site(fleet.snapshot.nodes(), site)]
+    at_site = [each.name for each in sites.require_site(fleet.snapshot, site)]
     listing = volumes.list_volumes(fleet, [own_node] if own_node else at_site, has_sizes=False)
     for node, why in listing.unheard.items():
         page.write(f"The versions on {node} are not listed: {why}\n")

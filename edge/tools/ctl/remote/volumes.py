@@ -100,9 +100,9 @@ def list_named_volume(fleet: Fleet, name: str) -> tuple[VolumeRequest, FleetVolu
     volume, node = parse_reference(name if "@" in name else reference)
     nodes = [node] if node else []
     if has_site:
-        nodes = [each.name for each in sites.require_site(fleet.snapshot.nodes(), site)]
+        nodes = [each.name for each in sites.require_site(fleet.snapshot, site)]
         if not nodes:
-            raise not_found(f"cannot find {volume.title}: all devices of site {site} are revoked")
+            raise not_found(f"cannot find {volume.title}: site {site} has no device")
     return volume, list_volumes(fleet, nodes, has_sizes=False)
 
 

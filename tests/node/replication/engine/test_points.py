@@ -5,6 +5,7 @@ import shutil
 import threading
 import time
 from itertools import count, product
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -41,9 +42,10 @@ def take_first_point(history: History) -> str:
     return history.sync("update")
 
 
-def export_problem(history: History, point: str) -> str:
+def export_problem(history: History, point: str, **part) -> str:
     receiver = history.pair.receiver
-    result = receiver.submit(jobs.ExportJob("till", (VOLUME,), point), name=EXPORT_NAME).result()
+    job = jobs.ExportJob("till", (VOLUME,), point, **part)
+    result = receiver.submit(job, name=EXPORT_NAME).result()
     assert (receiver.store / EXPORT_NAME).exists() != bool(result.problem)
     return result.problem
 
@@ -396,3 +398,41 @@ def test_an_export_stays_within_its_deployment_and_never_replaces_a_copy(history
     ):
         assert history.pair.receiver.submit(job, name=name).result().problem
     assert history.verified() == [point]
+
+
+@pytest.mark.slow
+@settings(suppress_health_check=[HealthCheck.too_slow], max_examples=25)
+@given(first=CHANGES, later=st.lists(CHANGES, min_size=1, max_size=3))
+def test_a_path_of_a_point_is_exported_alone_and_as_it_was(first, later):
+    with new_history() as history:
+        history.write(SIZE, name="ballast")  # or the points would be larger than the volume
+        apply_changes(history.pair.volume, first)
+        history.sync()
+        for changes in later:
+            apply_changes(history.pair.volume, changes)
+            history.sync("boot")
+        for point in history.verified():
+            state = history.states[point]
+            for path in map(Path, filter(str.isprintable, state)):
+                wanted = {
+                    name: entry
+                    for name, entry in state.items()
+                    if Path(name).is_relative_to(path) or path.is_relative_to(name)
+                }
+                assert tree(history.pair.receiver.export(point, steps=path.parts)) == wanted
+
+
+def test_a_listing_of_a_point_has_sizes_but_takes_no_space(history):
+    (history.pair.volume / "folder").mkdir()
+    history.write(SIZE, name="folder/inner")
+    point = take_first_point(history)
+    exported = history.pair.receiver.export(point, is_listing=True)
+    assert tree(exported).keys() == {".", "file", "folder"}
+    status = (exported / "file").stat()
+    assert (status.st_size, status.st_blocks) == (SIZE, 0)
+
+
+def test_a_path_is_not_exported_from_a_changed_base(history, point):
+    with (history.pair.receiver.copy / "file").open("ab") as file:
+        file.write(b"damage")
+    assert export_problem(history, point, steps=("file",))

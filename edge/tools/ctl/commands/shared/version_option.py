@@ -14,8 +14,10 @@ from edge.tools.ctl.volumes.version_choice import VersionId, When
 def parse_version(text: str) -> VersionId | When:
     if re.fullmatch(f"[0-9a-f]{{{ID_LENGTH}}}", text):
         return VersionId(text)
-    if text in ("latest", "yesterday"):
-        return text
+    if text == "latest":
+        return "latest"
+    if text == "yesterday":
+        return "yesterday"
     with suppress(ValueError):
         return date.fromisoformat(text)
     try:

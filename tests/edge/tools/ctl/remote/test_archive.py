@@ -230,3 +230,35 @@ def test_excluded_names_are_left_out_at_any_depth(tmp_path):
     archive.pack(tmp_path / "a", ".", stream := LoopbackStream(), (".git",))
     with tarfile.open(fileobj=io.BytesIO(b"".join(stream.waiting))) as tar:
         assert tar.getnames() == [".", "./sub", "./sub/.gitignore"]
+
+
+FOLDER = (("a", tarfile.DIRTYPE, ""), ("a/first", tarfile.REGTYPE, ""))
+
+
+def test_a_complete_download_is_merged_into_a_folder(tmp_path):
+    (tmp_path / "kept").write_text("old")
+    (tmp_path / "first").write_text("old")
+    archive.unpack_complete(packed(*FOLDER), tmp_path)
+    assert {e.name: e.read_text() for e in tmp_path.iterdir()} == {"kept": "old", "first": "new"}
+
+
+def test_a_download_whose_call_fails_at_the_end_writes_nothing(tmp_path):
+    class FailingStream(LoopbackStream):
+        def take(self):
+            if not self.waiting:
+                raise WireError("the backup is damaged")
+            return super().take()
+
+    with pytest.raises(WireError):
+        archive.unpack_complete(FailingStream(packed(*FOLDER).take()), tmp_path / "copy")
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_download_is_not_merged_through_a_symlink(tmp_path):
+    for name in ("copy", "elsewhere"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "copy/inner").symlink_to("../elsewhere")
+    inner = (("a/inner", tarfile.DIRTYPE, ""), ("a/inner/file", tarfile.REGTYPE, ""))
+    with pytest.raises(ConfigError):
+        archive.unpack_complete(packed(*FOLDER, *inner), tmp_path / "copy")
+    assert {each.name for each in tmp_path.rglob("*")} == {"copy", "elsewhere", "inner"}

@@ -11,7 +11,16 @@ from node.remote.handlers import HANDLERS
 
 UNCHANGING_CALLS = {
     *("copy-out", "describe", "image-out", "journal", "log", "logs", "reach", "volumes"),
-    *("volume-backup", "volume-out", "volume-save", "volume-test-backup", "port-forward", "ssh"),
+    *(
+        "volume-backup",
+        "volume-browse",
+        "volume-read",
+        "volume-out",
+        "volume-save",
+        "volume-test-backup",
+        "port-forward",
+        "ssh",
+    ),
 }
 SELF_REVERTING_CALLS = {"network-trial", "network-check"}
 
