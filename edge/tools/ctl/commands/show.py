@@ -28,6 +28,7 @@ from edge.tools.ctl.options import (
     site_option,
 )
 from edge.tools.ctl.output import tables, terminal
+from edge.trust.sites import removed_sites
 from edge.util.text_utils import join_truncated, truncate
 from edge.util.units import format_size
 lazy from edge.status.running_revisions import RunningRevision, find_running
@@ -68,6 +69,7 @@ def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> N
 
         def fetch(since: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
             rows, etag = fleet.hub.list_nodes_if_changed(since, wait)
+            rows = rows and _without_removed_sites(fleet, rows)
             if rows is not None and not since:
                 _warn_if_stale(fleet)
                 _warn_unverified(fleet, rows)
@@ -253,6 +255,14 @@ def filter_by_labels(rows: Sequence[NodeRow], labels: LabelSelectors) -> Sequenc
         return rows
     pairs = [pair for selector in labels for pair in selector.items()]
     return device_rows.filter_by_labels(rows, pairs)
+
+
+def _without_removed_sites(fleet: Fleet, rows: tuple[NodeRow, ...]) -> tuple[NodeRow, ...]:
+    in_use = {each.site for each in rows if each.state != "revoked"}
+    if all(each.site in in_use for each in rows):
+        return rows
+    removed = removed_sites(fleet.snapshot.documents("record/", warn=False)) - in_use
+    return tuple(each for each in rows if each.site not in removed)
 
 
 def _warn_if_stale(fleet: Fleet) -> None:

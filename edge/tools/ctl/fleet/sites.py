@@ -1,6 +1,7 @@
 """What ``--site`` selects: a site's devices, and the replicas on them."""
 
 from collections.abc import Iterable
+from typing import Protocol
 
 from msgspec.structs import replace
 
@@ -8,13 +9,23 @@ from edge.api.deployments import Status
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents.operator_signed import ALL_SITES
 from edge.names import site_and_number
-from edge.tools.ctl.fleet.snapshot import Snapshot
 from edge.tools.ctl.output.exits import not_found
+from edge.trust import Ledger
 from edge.trust.sites import removed_sites
 from edge.util.text_utils import closest_match
 
 
-def unknown_site_problem(snapshot: Snapshot, site: str) -> str:
+class SiteSource(Protocol):
+    """The parts of a `Snapshot` that show which sites exist."""
+
+    ledger: Ledger
+
+    def nodes(self) -> tuple[NodeRow, ...]: ...
+
+    def sites(self) -> set[str]: ...
+
+
+def unknown_site_problem(snapshot: SiteSource, site: str) -> str:
     """Return an error message if a site does not exist, else ""."""
     if any(each.site == site and each.state != "revoked" for each in snapshot.nodes()):
         return ""  # saves the requests for documents
@@ -28,7 +39,7 @@ def unknown_site_problem(snapshot: Snapshot, site: str) -> str:
     return f"cannot find site {site!r}; {advice}"
 
 
-def require_site(snapshot: Snapshot, site: str) -> list[NodeRow]:
+def require_site(snapshot: SiteSource, site: str) -> list[NodeRow]:
     """Return a site's unrevoked devices, which may be none; raise if the site does not exist."""
     if problem := unknown_site_problem(snapshot, site):
         raise not_found(problem)

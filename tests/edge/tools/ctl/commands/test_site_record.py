@@ -185,6 +185,18 @@ def test_a_removed_site_is_gone_until_it_is_created_by_name(site, fleet_file):
     assert listed(site)["north"]["values"] == {}
 
 
+def test_a_site_outlives_its_revoked_devices_until_it_is_removed(site):
+    revoked = tuple(each.id for each in scripted_site.DEVICES.values())
+    assert not site.hub.submit(builders.revocation(devices=revoked))
+    assert listed(site)["home"]["state"] == "no devices"
+    assert site.run("get nodes -o json") == 0
+    assert len(json.loads(site.out)) == 3
+    remove("home")
+    assert not listed(site)
+    assert site.run("get nodes -o json") == 0
+    assert not json.loads(site.out)
+
+
 def test_a_new_join_token_brings_a_removed_site_back(site):
     assert site.run("site set north phone=1") == 0
     remove("north")
