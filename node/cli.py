@@ -14,6 +14,7 @@ import signal
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -52,6 +53,8 @@ MIN_RETRY_DELAY, MAX_RETRY_DELAY = 1.0, 60.0
 """Seconds between enrolment attempts; doubled each time, with jitter."""
 ENROLLED_AT_ENV_VAR = "_TUTTI_ENROLLED_AT"
 ADDRESS_HANDOVER_TIMEOUT = 5.0  # seconds; a conflict prevents the move
+SHUTDOWN_HANDOVER_TIMEOUT = 120.0
+"""The most seconds by which a handover delays a shutdown, if a neighbour is slow to take over."""
 HANDOVER_POLL_INTERVAL = 0.2
 """Seconds between checks whether `edge-node leave` has moved all replicas to other devices."""
 FLAG_HELP = {
@@ -109,7 +112,7 @@ def parser() -> argparse.ArgumentParser:
         ("events", _events, "show this device's event log"),
         ("renew", _renew, "renew this device's certificate now"),
         ("leave", _leave, "move replicas to other devices at this site before a shutdown"),
-        ("shutdown", _shutdown, "stop dependants before what they need, and exit (for systemd)"),
+        ("shutdown", _shutdown, "hand over, stop dependants first, and exit (for systemd)"),
         ("forwarding", _forwarding, "allow or block routing between the physical networks"),
         ("promote", _promote, "start a replicated workload from this device's copy of its data"),
         ("import", _import, "update this site from an offline bundle"),
@@ -373,10 +376,16 @@ def _install_options(options: argparse.Namespace, config: Settings) -> Any:  # n
 
 
 def _leave(options: argparse.Namespace, config: Settings) -> int:
+    _hand_over(config, options.within)
+    return 0
+
+
+def _hand_over(config: Settings, timeout: float) -> None:
+    """Move the replicas that can fail over to neighbours; raise `ConfigError` if some remain."""
     pid = status.daemon_pid(config.run)
     os.kill(pid, signal.SIGUSR1)
     print("edge-node: moving replicas to other devices at this site", file=sys.stderr)
-    until = time.monotonic() + options.within
+    until = time.monotonic() + timeout
     address_deadline = min(until, time.monotonic() + ADDRESS_HANDOVER_TIMEOUT)
     site = dict[str, Any]()
     while time.monotonic() < until:
@@ -387,7 +396,7 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
             continue
         if site.get("handed_over"):
             print("edge-node: all replicas that can fail over have been moved", file=sys.stderr)
-            return 0
+            return
         if site.get("handover_ended"):  # no neighbour can take the rest
             break
     remaining = [each["slot"] for each in site.get("slots", ()) if each["mine"]]
@@ -397,6 +406,8 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
 
 def _shutdown(_options: argparse.Namespace, config: Settings) -> int:
     pid = status.daemon_pid(config.run)
+    with suppress(ConfigError):  # the other replicas stop here, and wait for this device
+        _hand_over(config, SHUTDOWN_HANDOVER_TIMEOUT)
     os.kill(pid, signal.SIGPWR)
     while status.is_daemon_running(pid):  # the daemon limits its own wait
         time.sleep(HANDOVER_POLL_INTERVAL)

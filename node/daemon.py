@@ -184,8 +184,9 @@ class _Daemon:
                     self.hub_proxy.run(),
                 )
             ]
-            await self._wait_for_exit(signals, started_at)
-            await self.hub.announce_offline()
+            received = await self._wait_for_exit(signals, started_at)
+            is_shut_down = received == signal.SIGPWR and not self.failover.is_rebooting
+            await self.hub.announce_offline(is_shut_down=is_shut_down)
             for task in tasks:
                 task.cancel()
         self.failover.close()
@@ -196,7 +197,8 @@ class _Daemon:
         with suppress(StoreError):  # at worst, the hub gets some events twice
             self.agent.journal.save_last_sent_sequence()
 
-    async def _wait_for_exit(self, signals: asyncio.Queue[int], started_at: float) -> None:
+    async def _wait_for_exit(self, signals: asyncio.Queue[int], started_at: float) -> int:
+        """Wait for a signal, prepare the kind of exit that it asks for, and return the signal."""
         await asyncio.sleep(0)  # the first step of each task belongs to the start
         grace = restarts.grace_period(seconds_since_boot() - started_at)
         received = await signals.get()
@@ -205,6 +207,7 @@ class _Daemon:
             await self.failover.prepare_restart(grace)
         elif received == signal.SIGPWR:
             await self._stop_in_order(signals)
+        return received
 
     async def _stop_in_order(self, signals: asyncio.Queue[int]) -> None:
         """Handle `edge-node shutdown`: stop the deployments with ``needs``, until another signal.

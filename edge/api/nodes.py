@@ -184,6 +184,7 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     reconnecting: Annotated[
         bool, doc("whether it may be offline only because the hub or broker just restarted")
     ] = False
+    is_shut_down: Annotated[bool, doc("whether it is offline after an orderly shutdown")] = False
 
     @property
     def sickness(self) -> DeviceProblem | None:

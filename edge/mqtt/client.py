@@ -187,6 +187,11 @@ class MqttClient:
         if self._connection is not None:
             await self._connection.disconnect()
 
+    def cancel_will(self) -> None:
+        """Keep the broker from publishing the last will when this client ends the connection."""
+        if self._connection is not None:
+            self._connection.cancel_will()
+
     def defer_reload(self, settings: MqttSettings) -> None:
         """Use new settings from the next connection on."""
         self._settings = settings

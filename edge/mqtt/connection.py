@@ -18,6 +18,7 @@ import ssl
 from collections.abc import Callable
 
 from msgspec import Struct
+from msgspec.structs import replace
 from paho.mqtt import client as mqtt
 from paho.mqtt.enums import CallbackAPIVersion, MQTTErrorCode
 from paho.mqtt.packettypes import PacketTypes
@@ -247,6 +248,10 @@ class MqttConnection:
         """Acknowledge a message that the consumer has processed."""
         if received.qos and not self.ended.done():
             self._perform(lambda: self._client.ack(received.packet, received.qos))
+
+    def cancel_will(self) -> None:
+        """Make `disconnect` discard the last will."""
+        self._settings = replace(self._settings, will=None)
 
     async def disconnect(self) -> None:
         """Send a DISCONNECT that makes the broker publish the last will, and close the connection.

@@ -7,10 +7,11 @@ from msgspec import Meta, Struct
 ConnectionState = Literal["online", "offline"]
 
 
-class NodeStatus(Struct, frozen=True):
+class NodeStatus(Struct, frozen=True, omit_defaults=True):
     """An MQTT message on whether a device is online, sent by the device or as its last will."""
 
     state: ConnectionState
+    is_shut_down: Annotated[bool, Meta(description="whether it has shut down in order")] = False
 
 
 class Question(Struct, frozen=True, omit_defaults=True):

@@ -59,7 +59,8 @@ def online_or_offline_event(
     online = f"online after {text_utils.pluralise(seconds, 'second')}" if seconds else "online"
     if after.is_online:
         return _node_event("heard", online, node, site, now)
-    return _node_event("silent", "connection lost", node, site, now)
+    text = "shut down" if after.is_shut_down else "connection lost"
+    return _node_event("silent", text, node, site, now)
 
 
 def route_change_events(before: Report, after: Report, site: str, now: float) -> tuple[Event, ...]:
