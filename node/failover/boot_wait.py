@@ -6,7 +6,8 @@ A replica with an unreplicated volume waits always and without a limit, whatever
 A replica with a host folder, which may be a shared disk, and a run-once job wait only after a power
 cut. A device that has just booted cannot tell a failed neighbour from one that boots slowly. It
 therefore waits up to `BOOT_WAIT` for the neighbour. The start of that wait is stored on a tmpfs, so
-a daemon restart neither begins nor ends the wait.
+a daemon restart neither begins nor ends the wait. Replicated data waits as long, but by its own
+rules (`node.replication.rules.outlived`), which get the neighbours in `FailoverInput.awaited`.
 """
 
 from collections.abc import Container, Mapping
@@ -63,10 +64,7 @@ def _has_local_data(replica: MovableReplica, with_image_volumes: Container[Slot]
 
 
 def waiting_replicas(
-    inputs: FailoverInput,
-    ownership: OwnershipTable,
-    seen: Container[str],
-    with_image_volumes: Container[Slot],
+    inputs: FailoverInput, ownership: OwnershipTable, with_image_volumes: Container[Slot]
 ) -> dict[Slot, str]:
     """Return the replicas that wait for their owner to boot, each with that owner."""
     waiting = {}
@@ -74,7 +72,7 @@ def waiting_replicas(
         planned_owner, planned_term = inputs.planned.get(slot, ("", 0))
         is_plan_newer = planned_term > ownership.current_term(slot)  # this step will apply it
         owner = planned_owner if is_plan_newer else ownership.owner_device_id(slot)
-        if owner in seen or owner not in inputs.view.peers or inputs.waits_for_data(slot, owner):
+        if owner not in inputs.awaited or inputs.waits_for_data(slot, owner):
             continue
         # `copy_holders` also has the jobs that share a replicated volume.
         is_replicated = replica.is_replicated or slot in inputs.copy_holders

@@ -86,6 +86,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     voters: Voters | None = None
     can_take_over: bool = True
     """Whether this device may take over replicas: it is active and approved."""
+    awaited: frozenset[str] = frozenset()
+    """The neighbours that have not answered since this device's boot, during the boot wait."""
     is_leaving: bool = False
     """Whether this device is handing over its replicas before it stops."""
     in_downtime: frozenset[str] = frozenset()

@@ -64,7 +64,15 @@ class PowerCutGuard:
         """Return the site's replicas that keep data at their image's `VOLUME` paths."""
         return {slot for slot, each in self.history.known.items() if each.has_image_volumes}
 
-    def hold_replicas(self, inputs: FailoverInput, now: float) -> FailoverInput:
+    def await_neighbours(self, inputs: FailoverInput, now: float) -> FailoverInput:
+        """Return the failover input with the neighbours that may still be booting."""
+        if now >= self._boot.wait_ends_at:
+            return inputs
+        if (boot := self._boot.with_seen_peers(inputs.view)) != self._boot:
+            self._set_boot_record(boot)
+        return replace(inputs, awaited=frozenset(inputs.view.peers.keys() - boot.seen))
+
+    def hold_replicas(self, inputs: FailoverInput) -> FailoverInput:
         """Return the failover input with the replicas that wait for their owner to boot."""
         self.awaiting_data = {
             slot: f"waits for {peer.name}, which has its data"
@@ -72,14 +80,11 @@ class PowerCutGuard:
             if (peer := inputs.view.peers.get(self._failover.ownership.owner_device_id(slot)))
             if peer.state != "alive" and inputs.waits_for_data(slot, peer.device)
         }
-        if now >= self._boot.wait_ends_at:
+        if not inputs.awaited:
             self.waiting = {}
             return inputs
-        if (boot := self._boot.with_seen_peers(inputs.view)) != self._boot:
-            self._set_boot_record(boot)
-        with_volumes = self.with_image_volumes
         ownership = self._failover.ownership
-        self.waiting = boot_wait.waiting_replicas(inputs, ownership, boot.seen, with_volumes)
+        self.waiting = boot_wait.waiting_replicas(inputs, ownership, self.with_image_volumes)
         return replace(inputs, held=inputs.held.union(self.waiting))
 
     def record_history(self, inputs: FailoverInput, outcome: FailoverOutcome, now: float) -> None:

@@ -234,6 +234,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """The neighbours that have announced a reboot, and are within its deadline."""
     shut_down: frozenset[str] = frozenset()
     """The neighbours that have announced a shutdown."""
+    awaited: frozenset[str] = frozenset()
+    """The neighbours that may still be booting (`node.failover.boot_wait`)."""
     leaving_data: frozenset[str] = frozenset()
     """The devices that are drained with ``--leave-data``."""
     names: Mapping[str, str] = {}

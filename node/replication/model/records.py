@@ -127,8 +127,10 @@ class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
     cause: Cause = Cause()
     divergence: Divergence = UNKNOWN_DIVERGENCE
     shutdown: Shutdown | None = None
+    outlived: tuple[str, ...] = ()
+    """For a primary: the standbys that are off, and that it need not wait for after a boot."""
     takeover: TakeoverStatus | None = None
-    """Release 0.6.0 drops this field and `shutdown`."""
+    """Release 0.6.0 drops this field, `shutdown` and `outlived`."""
 
     @property
     def classified_cause(self) -> Cause:

@@ -1,4 +1,4 @@
-"""Decides whether a standby knows that the primary ran on without it, so that it must wait.
+"""Decides whether a device knows which of the primary and its standby was on last.
 
 The age of a copy cannot tell hours in which nobody wrote from hours in which only the primary ran.
 A standby learns of the latter in two ways, and the next sync ends both:
@@ -7,6 +7,10 @@ A standby learns of the latter in two ways, and the next sync ends both:
   the entry counts only in a later boot, so that a stop and start of the daemon changes nothing.
 * The hub's assignment says so. That counts only until the standby has seen the primary in this
   boot, so that the hub cannot stop the failover of a running site.
+
+Such a standby waits for the primary without a limit. The primary stores which standbys have gone
+off while it ran, and does not wait for those after a boot. Any other standby may have taken over
+meanwhile, so the primary waits for it as long as it may still be booting.
 """
 
 from msgspec import Struct
@@ -15,7 +19,7 @@ from msgspec.structs import replace
 from edge.placement import outlived
 from node.replication.model.inputs import UnitInput
 from node.replication.model.models import Snapshot
-from node.replication.model.records import Shutdown, UnitRecord
+from node.replication.model.records import History, Shutdown, UnitRecord
 
 
 class BootMemory(Struct, frozen=True):
@@ -61,3 +65,23 @@ def surviving_primary(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> 
         if copy.rank < rank:
             return device
     return ""
+
+
+def track_standbys(inputs: UnitInput, record: UnitRecord, history: History) -> History:
+    """Return a primary's ``history``, with the standbys that it has outlived up to date."""
+    absent = set(record.standbys) - (inputs.reachable - inputs.shut_down)
+    # A primary that is cut off cannot tell whether its standbys are off, or take over.
+    can_tell = inputs.has_awaited_site and not inputs.is_isolated
+    gone = absent - inputs.awaited if can_tell else inputs.shut_down
+    return replace(history, outlived=tuple(sorted(absent & {*history.outlived, *gone})))
+
+
+def awaited_standby(inputs: UnitInput, record: UnitRecord) -> str:
+    """Return a standby that may have taken over while this primary was off, or "".
+
+    A ``strict`` primary would learn that from the voters, before it gets its lease.
+    """
+    if inputs.settings is None or inputs.failover != "available":
+        return ""
+    standbys = inputs.awaited.intersection(record.standbys)
+    return min(standbys.difference(record.history.outlived), default="")

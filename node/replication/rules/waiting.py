@@ -125,6 +125,12 @@ class OriginalTracker(Struct, kw_only=True):
             return False
         return self.writes_ended_at - self.held_at <= (inputs.settings or Replicate()).max_lag
 
+    def awaited_holder(self, inputs: UnitInput) -> str:
+        """Return a device that may have the original, and may still be booting; or ""."""
+        sender = inputs.record.peer if inputs.record else ""
+        holders = (self.holder,) if self.holder else (inputs.owner, sender)
+        return next((each for each in holders if each in inputs.awaited), "")
+
     def is_takeover_due(self, inputs: UnitInput) -> bool:
         """Return whether a copy may now take over from the primary, without its last writes."""
         return inputs.now >= self.takeover_at(inputs) and not self.awaits_handover(inputs.now)
@@ -132,6 +138,8 @@ class OriginalTracker(Struct, kw_only=True):
     def takeover_at(self, inputs: UnitInput) -> float:
         """Return when a copy may take the place of the original."""
         if self.lost_at is None or self.holder in inputs.absent_on_purpose or not inputs.has_link:
+            return float("inf")
+        if self.awaited_holder(inputs):
             return float("inf")
         delay = (inputs.settings or Replicate()).failover_after
         delay = max(delay, SHUTDOWN_GRACE) if self.holder in inputs.shut_down else delay
@@ -183,6 +191,12 @@ def wait_for_promotion(summary: str, remedy: str, promotion: Promotion) -> UnitD
     return UnitDecision(wait=text, recovery=promotion.to_condition(summary))
 
 
+def wait_for_boot(inputs: UnitInput, device: str) -> UnitDecision:
+    """Return a decision that keeps the replicas waiting for a device that may still be booting."""
+    name = inputs.name(device)
+    return UnitDecision(wait=f"waiting up to 5 minutes for {name} to boot; it may have newer data")
+
+
 def wait_while_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> UnitDecision:
     """Return a decision that keeps the replicas waiting, because ``device`` may have newer data.
 
@@ -219,6 +233,8 @@ def _wait_for_original(
     holder = inputs.name(original.holder) or "the device with its data"
     if original.lost_at is None or original.awaits_handover(inputs.now):
         return UnitDecision(wait=f"waiting for its data from {holder}")
+    if copy and (device := original.awaited_holder(inputs)):
+        return wait_for_boot(inputs, device)
     lost = f"{holder} is lost"
     if copy and inputs.lacks_lease:
         return UnitDecision(wait=f"{lost}; waiting for the lease to start from a copy")

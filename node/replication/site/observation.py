@@ -88,6 +88,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         announced = self.announcements_about(spec, {owner, record.peer if record else ""})
         peers = [self._peer_data(spec, each, reachable) for each in announced]
         unseen = (each for each in view.peers.values() if each.state == "unknown")
+        nodes = self.failover.nodes.items()
+        leaving_data = frozenset(k for k, v in nodes if volumes.may_leave_data_behind(v))
         return UnitInput(
             me=ledger.me,
             now=self.now,
@@ -118,9 +120,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             heard=self._in_contact(reachable, NOTICE_TIMEOUT),
             absent_on_purpose=self.failover.in_downtime,
             shut_down=frozenset(e for e, peer in view.peers.items() if peer.state == "leaving"),
-            leaving_data=frozenset(
-                k for k, v in self.failover.nodes.items() if volumes.may_leave_data_behind(v)
-            ),
+            awaited=self.failover.awaited - leaving_data,
+            leaving_data=leaving_data,
             names={ledger.me: self.agent.device.name} | {k: v.name for k, v in view.peers.items()},
             uptime=self.uptime,
             failure_timeout=max((each.failure_timeout for each in unseen), default=0.0),

@@ -203,6 +203,18 @@ def kill(machine: str, name: str | None) -> None:
 @lab.command()
 @NAME_OPTION
 @MACHINE_ARGUMENT
+def shutdown(machine: str, name: str | None) -> None:
+    """Shut a device down in order, as `poweroff` does.
+
+    The device first hands its replicas over to its neighbours, and stops its containers.
+    """
+    _fleet(name).shut_down(machine)
+    _log(f"{machine} is powered off")
+
+
+@lab.command()
+@NAME_OPTION
+@MACHINE_ARGUMENT
 def boot(machine: str, name: str | None) -> None:
     """Power a machine on again."""
     _fleet(name).boot(machine)

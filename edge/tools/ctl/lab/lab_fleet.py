@@ -56,6 +56,7 @@ ENROL_TIMEOUT = 90.0
 SERVER_START_TIMEOUT = 90.0
 """Seconds to wait for a server to listen. A hub takes 1 s, and a broker cluster 10 s."""
 POLL_INTERVAL = 0.2
+SHUTDOWN_TIMEOUT = 1200.0  # seconds, as in edge-shutdown.service
 EXECUTABLE_MODE = 0o755
 NODE_UNIT_ENVIRONMENT = {"MALLOC_ARENA_MAX": "1", "PYTHONNODEBUGRANGES": "1"}
 """The variables with which `edge-node.service` reduces the daemon's memory."""
@@ -260,6 +261,18 @@ class LabFleet:
         """Power a machine on and start its daemon, as init would."""
         self._write_scripts(self.substrate.boot(name))
         self.start(name)
+
+    def shut_down(self, name: str) -> None:
+        """Do on a device what systemd does in a shutdown, and then cut its power."""
+        machine = self.lab.machine(name)
+        if machine not in self.lab.nodes:
+            raise LabError(f"cannot shut down {name}: it is not a device; use `lab kill`")
+        stop_containers = (*self.substrate.podman(name), "stop", "--all")
+        if self.substrate.pid_of(name, NODE_PROGRAM) is not None:
+            script = str(machine.podman_config_dir / "bin" / NODE_PROGRAM)
+            programs.run_command(script, "shutdown", within=SHUTDOWN_TIMEOUT)
+        programs.run_command(*stop_containers, within=SHUTDOWN_TIMEOUT)
+        self.substrate.kill(name)
 
     def add(self, site: str | None, *, is_client: bool, should_approve: bool = True) -> LabMachine:
         """Add a client, or add a device and wait until it has enrolled."""

@@ -46,6 +46,7 @@ from node.bundles.staging import Staging
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.device.event import Event
+from node.cli import HANDOVER_POLL_INTERVAL, SHUTDOWN_HANDOVER_TIMEOUT
 from node.failover import restarts
 from node.settings import Settings
 
@@ -276,6 +277,28 @@ class SimDevice:
             self.daemon.thread.after(0.0, self.daemon.failover.leave)
         kernel.after(START_SECONDS, self.cut_power)
         kernel.after(REBOOT_SECONDS, self.boot)
+
+    def shut_down(self) -> None:
+        """Begin an orderly shutdown, as `edge-node shutdown` does; the power goes off at its end."""
+        daemon = self.daemon
+        if daemon is None:
+            self.cut_power()
+            return
+        kernel = self.environment.kernel
+        deadline = kernel.now + SHUTDOWN_HANDOVER_TIMEOUT
+
+        def finish() -> None:
+            if self.daemon is not daemon:
+                return
+            site = daemon.failover.failover_loop.status()
+            if site["handed_over"] or site["handover_ended"] or kernel.now >= deadline:
+                self.stop_daemon()
+                self.cut_power()
+            else:
+                kernel.after(HANDOVER_POLL_INTERVAL, finish)
+
+        daemon.thread.after(0.0, daemon.failover.leave)
+        kernel.after(HANDOVER_POLL_INTERVAL, finish)
 
     def restart_daemon(self) -> None:
         """Schedule a restart of the daemon."""
