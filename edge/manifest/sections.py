@@ -24,6 +24,7 @@ from edge.model import (
     virtual_machines,
 )
 from edge.model.metrics import Collect
+from edge.model.workloads import DEFAULT_LATE, WRITTEN_DEFAULT_LATE
 from edge.names import deployment_of, is_name
 from edge.placement import ports
 from edge.util import crontab
@@ -227,7 +228,7 @@ def read_job_settings(table: TomlTable) -> Run | None:
         at=inner.read("at", parse_cron, ""),
         zone=inner.read("zone", rollout.parse_time_zone, default.zone),
         spread=inner.read_seconds("spread", (0.0, DAY)),
-        late=inner.read_seconds("late", (0.0, MAX_JOB_START_DELAY), default.late),
+        late=_read_late(inner),
         called=inner.read("called", scalars.parse_bool, default=False),
         topic=inner.read("topic", _topic, ""),
         http=inner.read("http", scalars.int_parser(1, converters.PORT_MAX), 0),
@@ -247,6 +248,11 @@ def read_job_settings(table: TomlTable) -> Run | None:
         if key in table:
             raise table.error(key, f"cannot have `{key}` with `run`: {why}; remove it")
     return job
+
+
+def _read_late(table: TomlTable) -> float:
+    late = table.read_seconds("late", (0.0, MAX_JOB_START_DELAY), DEFAULT_LATE)
+    return WRITTEN_DEFAULT_LATE if late == DEFAULT_LATE and "late" in table else late
 
 
 def _read_job_timeout(run: TomlTable) -> float:

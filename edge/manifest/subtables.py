@@ -210,7 +210,9 @@ RUN = {
         DURATION, "The maximum delay that each device adds to the scheduled time.", bundle="value"
     ),
     "late": Field(
-        DURATION, 'How late a missed run can still start. Default: "1h".', bundle="value"
+        DURATION,
+        'How late a missed run can still start. Default: "1h"; no limit with opening hours.',
+        bundle="value",
     ),
     "called": Field(
         BOOLEAN, "Run only when started with `edgectl run`. Default: false.", bundle="value"

@@ -305,6 +305,10 @@ NO_TIMEOUT = 604_799.999
 With a new field instead, a device that returns to such a release would drop the whole deployment.
 """
 NO_TIMEOUT_FEATURE = "no-job-timeout"
+DEFAULT_LATE = 3600.0
+"""The `Run.late` of a job that does not set it. It is no limit at a site with opening hours."""
+WRITTEN_DEFAULT_LATE = 3600.001
+"""The `Run.late` of a job that sets it to one hour, which is a limit at every site."""
 
 
 class Run(Value, frozen=True):
@@ -319,7 +323,7 @@ class Run(Value, frozen=True):
     """The schedule's IANA time zone, such as ``Europe/Berlin``."""
     spread: Seconds = 0.0
     """The maximum start delay (jitter) in seconds; each device has its own fixed delay."""
-    late: Annotated[float, Meta(ge=0, le=31 * 86_400)] = 3600.0
+    late: Annotated[float, Meta(ge=0, le=31 * 86_400)] = DEFAULT_LATE
     """Seconds after its scheduled time in which a missed run may still start."""
     called: bool = False
     """Whether the job runs only when an operator starts it."""

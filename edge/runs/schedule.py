@@ -12,10 +12,13 @@ from collections.abc import Iterator
 from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache
 from itertools import islice, pairwise
+from math import inf
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.model import Run
+from edge.model.workloads import DEFAULT_LATE
 from edge.rollout import windows
 from edge.rollout.shapes import WHOLE
 from edge.rollout.waves import lot
@@ -59,6 +62,11 @@ def compute_schedule_status(run: Run, handled: float, now: float, node: str) -> 
     if now - delay - newest <= run.late:
         return ScheduleStatus(due_at=newest, missed=others, handled=newest, next_at=next_at)
     return ScheduleStatus(missed=others + 1, handled=newest, next_at=next_at)
+
+
+def with_make_up(run: Run) -> Run:
+    """Return a job's settings at a site with opening hours, which makes up its last missed run."""
+    return replace(run, late=inf) if run.at and run.late == DEFAULT_LATE else run
 
 
 def jitter(run: Run, node: str) -> float:

@@ -64,9 +64,16 @@ def _has_local_data(replica: MovableReplica, with_image_volumes: Container[Slot]
 
 
 def waiting_replicas(
-    inputs: FailoverInput, ownership: OwnershipTable, with_image_volumes: Container[Slot]
+    inputs: FailoverInput,
+    ownership: OwnershipTable,
+    with_image_volumes: Container[Slot],
+    *,
+    has_opening_hours: bool,
 ) -> dict[Slot, str]:
-    """Return the replicas that wait for their owner to boot, each with that owner."""
+    """Return the replicas that wait for their owner to boot, each with that owner.
+
+    With opening hours, scheduled jobs wait too: their owner may have made the last run already.
+    """
     waiting = {}
     for slot, replica in inputs.movable.items():
         planned_owner, planned_term = inputs.planned.get(slot, ("", 0))
@@ -78,7 +85,8 @@ def waiting_replicas(
         is_replicated = replica.is_replicated or slot in inputs.copy_holders
         if is_replicated or is_drained_without_data(inputs, owner, slot):
             continue
-        if has_data(replica, with_image_volumes) or _has_run_once_job(replica):
+        makes_up = has_opening_hours and any(e.run and e.run.at for e in replica.workloads)
+        if has_data(replica, with_image_volumes) or _has_run_once_job(replica) or makes_up:
             waiting[slot] = owner
     return waiting
 

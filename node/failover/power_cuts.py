@@ -83,8 +83,12 @@ class PowerCutGuard:
         if not inputs.awaited:
             self.waiting = {}
             return inputs
-        ownership = self._failover.ownership
-        self.waiting = boot_wait.waiting_replicas(inputs, ownership, self.with_image_volumes)
+        self.waiting = boot_wait.waiting_replicas(
+            inputs,
+            self._failover.ownership,
+            self.with_image_volumes,
+            has_opening_hours=self._agent.has_opening_hours,
+        )
         return replace(inputs, held=inputs.held.union(self.waiting))
 
     def record_history(self, inputs: FailoverInput, outcome: FailoverOutcome, now: float) -> None:

@@ -165,6 +165,7 @@ def _job_scheduler(deps: ReconcilerDependencies) -> JobScheduler:
         emit_event=agent.emit_event,
         wake_reconciler=deps.wakeup.request_replan,
         record_note=deps.record_job_note,
+        has_opening_hours=lambda: agent.has_opening_hours,
         report_left_messages=lambda counts: _report_left_messages(agent, folder, counts),
     )
     runs.prune(agent.active_deployments())

@@ -18,7 +18,7 @@ from edge.errors import ConfigError, RuntimeFailure, StoreError
 from edge.events.details import DeviceEventFields
 from edge.model.handovers import ATTEMPTS_LIMIT, REPORTED_HANDOVERS_MAX, ReleasedJob, RunAttempts
 from edge.names import Slot, deployment_of
-from edge.runs import attempts, dependencies
+from edge.runs import attempts, dependencies, schedule
 from edge.util import files
 from node.containers.config import run_files, run_mounts
 from node.containers.replica import Container, Replica, TriggerMessage
@@ -82,6 +82,7 @@ class JobScheduler(Struct, kw_only=True):
     wake_reconciler: Callable[[], None]
     record_note: Callable[[Slot, str], None]
     """Asks the site's lease quorum to record the progress of an at-most-once job."""
+    has_opening_hours: Callable[[], bool] = lambda: False
     report_left_messages: Callable[[Mapping[Slot, int]], None] = lambda _: None
     """Receives the number of queued messages of each function that has left this device."""
     troubles: dict[Slot, str] = field(default_factory=dict)
@@ -444,14 +445,15 @@ class JobScheduler(Struct, kw_only=True):
                 leader = first.get(workflow.first_job_in_chain(name))
                 number = self._next_message(each)
                 is_large = bool(number) and self.inbox(each.slot).is_message_too_large(number)
-                assert each.workload.run is not None  # noqa: S101 - checked by the caller
-                initial_trouble = NOT_SUBSCRIBED_YET if each.workload.run.topic else ""
+                run = each.workload.run
+                assert run is not None  # noqa: S101 - checked by the caller
+                initial_trouble = NOT_SUBSCRIBED_YET if run.topic else ""
                 earlier = self._earlier_result(each, first)
                 job = JobConfig(
                     name=f"{each.deployment}/{name}",
                     node=self.node,
                     version=each.version,
-                    run=each.workload.run,
+                    run=schedule.with_make_up(run) if self.has_opening_hours() else run,
                     issued_at=each.issued_at,
                     ended=each.version if earlier == "done" else each.ended,
                     counts_from=each.counts_from,
