@@ -35,6 +35,8 @@ class LoadedDatabase:
     committed: dict[int, float] = field(default_factory=dict)
     """Row → when its commit was acknowledged, by the monotonic clock."""
     write_interval: float = WRITE_INTERVAL
+    address: str = ""
+    """The site's floating address, if the client uses that instead of the devices' own."""
     _next_row: int = 0
 
     def create(self, settings: str) -> LoadedDatabase:
@@ -55,7 +57,7 @@ class LoadedDatabase:
         for node in nodes or [each.name for each in self.lab.layout.nodes]:
             with suppress(psycopg.OperationalError):
                 return node, psycopg.connect(
-                    host=self.lab.address(node),
+                    host=self.address or self.lab.address(node),
                     port=self.port,
                     user="postgres",
                     password=PASSWORD,
