@@ -92,7 +92,9 @@ def roles(database: LoadedDatabase) -> dict[str, str]:
 
 
 def raised_alerts(lab: Lab, since: float) -> list[str]:
-    events = map(json.loads, lab.edgectl("events", "-o", "json").stdout.splitlines())
+    events = map(
+        json.loads, lab.edgectl("events", "--since", "1h", "-o", "json").stdout.splitlines()
+    )
     alerts = (each for each in events if each["kind"] == "alert" and each["at"] > since)
     return [each["text"] for each in alerts if " began: " in each["text"]]
 

@@ -47,6 +47,8 @@ def step_released(
     if not is_ours and notice is None:
         # When contact returns, the assignment and the notice are out of date at first.
         state.target_seen_at = inputs.now
+    if inputs.settings and record.peer in inputs.awaited:  # it may have promoted its copy unseen
+        state.target_seen_at = inputs.now
     is_lost = inputs.now >= state.target_seen_at + TARGET_TIMEOUT
     is_declined = notice is not None and notice.declined == sync
     if not (is_lost or is_declined):

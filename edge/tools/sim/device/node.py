@@ -43,10 +43,10 @@ from edge.trust import Accepted, judge
 from netmesh.view import Address
 from node.bundles import documents
 from node.bundles.staging import Staging
+from node.cli import HANDOVER_POLL_INTERVAL, SHUTDOWN_HANDOVER_TIMEOUT
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.device.event import Event
-from node.cli import HANDOVER_POLL_INTERVAL, SHUTDOWN_HANDOVER_TIMEOUT
 from node.failover import restarts
 from node.settings import Settings
 
