@@ -19,9 +19,11 @@ from tests.sim.data_helpers import (
 
 NIGHT = 700.0
 """Longer than the default ``max_lag``, and than the grace for a device that has shut down."""
-GAPS = (0.0, 0.3, 2.0, 20.0, 180.0)
-SHAPES = [("available", 2), ("available", 3), ("strict", 3), ("together", 2), ("together", 3)]
-START_TIME = {"available": 30.0, "together": 30.0, "strict": 100.0}
+DURING_HANDOVER = (0.3, 1.0, 2.0, 2.2, 2.4, 2.6, 3.0)
+"""Gaps with which the second shutdown begins in each step of the first one's handover."""
+ORDERS = list(permutations(NODES))
+SHUTDOWN_TIME = 30.0
+START_TIME = {"available": 45.0, "together": 45.0, "strict": 100.0}
 """Seconds from a boot to the start; voters grant no lease in their first minute."""
 
 
@@ -69,16 +71,95 @@ def assert_nothing_lost(site):
     assert not site.oracle.violations
 
 
-@pytest.mark.timeout(900)
+def describe(value):
+    return "".join(value) if isinstance(value, tuple) else None
+
+
+def pass_night(shape, off, gap, on, *, has_hub):
+    site = open_site(shape, len(off), has_hub=has_hub)
+    assert switch_off(site, off, gap) < SHUTDOWN_TIME
+    switch_on(site.run_for(NIGHT), on, 180.0)
+    assert_nothing_lost(site.run_for(START_TIME[shape]))
+    return site
+
+
 @pytest.mark.parametrize("has_hub", [True, False])
-@pytest.mark.parametrize("gap", GAPS)
-@pytest.mark.parametrize(("shape", "devices"), SHAPES)
-def test_no_write_is_lost_in_any_order(shape, devices, gap, has_hub):
-    """Each order begins with the first primary, and then follows with the one that it left."""
-    for off, on in every_order(NODES[:devices]):
-        site = open_site(shape, devices, has_hub=has_hub)
-        for morning_gap in (180.0, gap):
-            print(off, gap, on, morning_gap)
-            assert switch_off(site, off, gap) < 30
-            switch_on(site.run_for(NIGHT), on, morning_gap)
-            assert_nothing_lost(site.run_for(START_TIME[shape] + 30))
+@pytest.mark.parametrize("gap", [180.0, 20.0, 0.0, *DURING_HANDOVER])
+@pytest.mark.parametrize("shape", ["available", "together"])
+@pytest.mark.parametrize(("off", "on"), every_order(NODES[:2]), ids=describe)
+def test_two_devices_lose_nothing(shape, off, gap, on, has_hub):
+    site = pass_night(shape, off, gap, on, has_hub=has_hub)
+    switch_off(site, on, gap)
+    switch_on(site.run_for(NIGHT), off, gap)
+    assert_nothing_lost(site.run_for(START_TIME[shape]))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_hub", [True, False])
+@pytest.mark.parametrize("shape", START_TIME)
+@pytest.mark.parametrize(("off", "on"), every_order(NODES), ids=describe)
+def test_three_devices_lose_nothing(shape, off, on, has_hub):
+    """Each order of switching off meets each gap, and each order of switching on does too."""
+    gaps = (0.0, 0.3, 1.5, 2.6, 20.0, 180.0)
+    gap = gaps[(ORDERS.index(off) + ORDERS.index(on)) % len(gaps)]
+    pass_night(shape, off, gap, on, has_hub=has_hub)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("copies", "has_hub"), [(2, True), (3, False)])
+@pytest.mark.parametrize("off", ORDERS, ids=describe)
+def test_a_leader_keeps_every_acknowledged_write(off, copies, has_hub):
+    with open_leader_site(copies) as site:
+        if not has_hub:
+            site.cut_hub()
+        for on, gap in zip(ORDERS, (0.0, 180.0, 1.5, 20.0, 0.3, 5.0), strict=True):
+            assert switch_off(site.world, off, gap) < SHUTDOWN_TIME
+            switch_on(site.world.run_for(60), on, gap)
+            site.wait_until_whole()
+            assert site.acknowledged.keys() <= site.rows_on(site.leader)
+
+
+@pytest.mark.parametrize("off", [("n1", "n2"), ("n2", "n1")], ids=describe)
+def test_the_device_that_was_on_last_does_not_wait(off):
+    site = open_site(has_hub=False)
+    switch_off(site, off, 20.0)
+    site.run_for(NIGHT).nodes[off[-1]].boot()
+    assert writers(site.run_for(15)) == [off[-1]]
+
+
+@pytest.mark.parametrize("off", [("n1", "n2"), ("n2", "n1")], ids=describe)
+def test_the_device_that_went_off_first_never_starts_alone(off):
+    site = open_site(has_hub=False, max_lag=4 * 86_400.0)
+    switch_off(site, off, 20.0)
+    site.run_for(NIGHT).nodes[off[0]].boot()
+    assert not writers(site.run_for(3 * BOOT_WAIT))
+
+
+@pytest.mark.parametrize("first", ["n1", "n2"])
+def test_after_a_power_cut_each_device_waits_five_minutes_for_the_other(first):
+    site = open_site(has_hub=False)
+    for node in site.nodes.values():
+        node.cut_power()
+    site.run_for(10).nodes[first].boot()
+    assert not writers(site.run_for(BOOT_WAIT - 10))
+    assert writers(site.run_for(30)) == [first]
+
+
+def test_a_primary_that_missed_a_takeover_waits_for_its_successor():
+    site = open_site(has_hub=False)
+    site.nodes["n1"].cut_power()
+    assert writers(site.run_for(60)) == ["n2"]
+    switch_off(site, ["n2"], 0.0)
+    site.run_for(NIGHT).nodes["n1"].boot()
+    assert not writers(site.run_for(180))
+    site.nodes["n2"].boot()
+    assert writers(site.run_for(30)) == ["n2"]
+
+
+@pytest.mark.parametrize("first", ["n1", "n2"])
+def test_a_promotion_ends_the_wait(first):
+    site = open_site()
+    for node in site.nodes.values():
+        node.cut_power()
+    site.run_for(10).nodes[first].boot()
+    assert writers(promote(site.run_for(20), first)) == [first]

@@ -8,6 +8,7 @@ from edge.model import conditions
 from edge.tools.sim.results import runner
 from edge.tools.sim.scenario.faults import parse_link_cut
 from hub.api import health_rows, rollout_rows
+from node.failover.boot_wait import BOOT_WAIT
 from tests.sim.data_helpers import (
     NODES,
     database,
@@ -31,7 +32,7 @@ def open_site(*faults, mode="available", devices=2):
 
 
 def shut_down(site, name):
-    """Stop the daemon and the device as systemd does without ``edge-leave.service``."""
+    """Stop the daemon and the device without a handover, as when that has failed."""
     site.nodes[name].stop_daemon()
     site.run_for(0.5).nodes[name].cut_power()
 
@@ -49,7 +50,7 @@ def open_without_primary(site, name):
     """Let the primary run on, switch it off, and then boot only the standby."""
     cut_power(site.run_for(30), "n1")
     site.run_for(10).nodes[name].boot()
-    return site.run_for(100)
+    return site.run_for(BOOT_WAIT + 30)
 
 
 @pytest.mark.parametrize(("mode", "devices"), [("available", 2), ("available", 3), ("strict", 3)])
@@ -71,7 +72,7 @@ def test_shutdown_is_remembered_across_boots_and_a_wrong_clock():
     site.nodes[name].clock_offset = -65.0
     shut_down(open_without_primary(site, name), name)
     site.nodes[name].boot()
-    assert running(site.run_for(60)) == []
+    assert running(site.run_for(BOOT_WAIT + 30)) == []
 
 
 def test_alert_names_the_promotion_that_ends_the_wait():
@@ -102,7 +103,7 @@ def test_next_sync_ends_the_knowledge(switch_off):
     cut_power(site.run_for(50), name)
     cut_power(site, "n1")
     site.nodes[name].boot()
-    assert running(site.run_for(60)) == [name]
+    assert running(site.run_for(BOOT_WAIT + 30)) == [name]
 
 
 def test_power_cut_of_the_whole_site_outlives_nobody():
@@ -110,7 +111,7 @@ def test_power_cut_of_the_whole_site_outlives_nobody():
     cut_power(site, name)
     cut_power(site, "n1")
     site.run_for(60).nodes[name].boot()
-    assert running(site.run_for(60)) == [name]
+    assert running(site.run_for(BOOT_WAIT + 30)) == [name]
     assert runner.check_invariants(site) == []
 
 
@@ -119,7 +120,7 @@ def test_standby_that_was_on_last_takes_over():
     shut_down(site, "n1")
     shut_down(site.run_for(14), name)
     site.run_for(30).nodes[name].boot()
-    assert running(site.run_for(60)) == [name]
+    assert running(site.run_for(BOOT_WAIT + 30)) == [name]
 
 
 def test_stop_and_start_of_the_daemon_is_no_shutdown():

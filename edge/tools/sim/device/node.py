@@ -279,7 +279,7 @@ class SimDevice:
         kernel.after(REBOOT_SECONDS, self.boot)
 
     def shut_down(self) -> None:
-        """Begin an orderly shutdown, as `edge-node shutdown` does; the power goes off at its end."""
+        """Begin an orderly shutdown, as `edge-node shutdown` does, which ends without power."""
         daemon = self.daemon
         if daemon is None:
             self.cut_power()
