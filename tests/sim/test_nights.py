@@ -9,13 +9,9 @@ from edge.model import Volume
 from edge.tools.sim.scenario import generators
 from edge.tools.sim.scenario.faults import parse_link_cut
 from edge.tools.sim.scenario.manifests import SimManifest
-from tests.sim.data_helpers import (
-    NODES,
-    database,
-    diverged,
-    missing_rows,
-    run_site,
-)
+from node.failover.boot_wait import BOOT_WAIT
+from tests.sim.data_helpers import NODES, database, diverged, missing_rows, promote, run_site
+from tests.sim.leader_site import open_site as open_leader_site
 
 NIGHT = 700.0
 """Longer than the default ``max_lag``, and than the grace for a device that has shut down."""
