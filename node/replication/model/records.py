@@ -175,9 +175,15 @@ class UnitRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
         is_changing = self.role in {"promoting", "demoting", "diverging"}
         return is_changing or self.history.regrouping is not None
 
+    @property
+    def is_handed_over(self) -> bool:
+        """Return whether the original has moved to `peer`, and has yet to become a copy here."""
+        return self.role in {"released", "demoting"} and bool(self.peer and self.snapshot)
+
     def as_primary(self) -> UnitRecord:
         """Return the record of an original that is no longer part of a move."""
-        return replace(self, role="primary", peer="", snapshot=None, may_return=False)
+        new = replace(self, role="primary", peer="", snapshot=None, may_return=False)
+        return new.with_history(replace(self.history, shutdown=None))
 
     def with_history(self, history: History) -> UnitRecord:
         return replace(self, history=history)

@@ -38,15 +38,17 @@ class BootMemory(Struct, frozen=True):
 def track_shutdown(
     inputs: UnitInput, record: UnitRecord, *, is_shutting_down: bool, has_synced: bool
 ) -> UnitRecord:
-    """Return a standby's record with its `Shutdown` up to date.
+    """Return the record of a standby, or of a move's source, with its `Shutdown` up to date.
 
     ``has_synced`` means that the daemon has received a sync since it started.
     """
     shutdown = record.history.shutdown
     if shutdown and shutdown.boot != inputs.boot_id and not has_synced:
         return record
-    if is_shutting_down and inputs.primary and inputs.primary.device not in inputs.silent:
-        shutdown = Shutdown(inputs.primary.device, inputs.boot_id)
+    target = record.peer if record.is_handed_over and record.peer in inputs.reachable else ""
+    primary = inputs.primary.device if inputs.primary else target
+    if is_shutting_down and primary and primary not in inputs.silent:
+        shutdown = Shutdown(primary, inputs.boot_id)
     elif inputs.has_link or not is_shutting_down:  # a shutdown may take the network down first
         shutdown = None
     return record.with_history(replace(record.history, shutdown=shutdown))

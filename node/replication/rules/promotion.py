@@ -138,7 +138,7 @@ def _promote_original(
     inputs: UnitInput, record: UnitRecord, request: PromoteVolumeRequest
 ) -> RecordChange:
     history = record.history
-    new = record.as_primary().with_history(replace(history, outlived=record.standbys))
+    new = record.with_history(replace(history, outlived=record.standbys)).as_primary()
     text = "an operator promoted the data here"
     if history.vanished:
         if not request.allow_empty:

@@ -119,6 +119,7 @@ def _after_transition(inputs: UnitInput, record: UnitRecord) -> RecordChange:
         return RecordChange(copy.with_history(replace(record.history, marker="")))
     if record.role == "demoting" and record.snapshot:
         has_moved = not lost_target.has_lost_peer(inputs, record)
+        copy = copy.with_history(replace(copy.history, shutdown=record.history.shutdown))
         return RecordChange(replace(copy, peer=record.peer, has_moved=has_moved))
     if inputs.leader:  # the program copies the leader's data into empty volumes
         return RecordChange(None)
