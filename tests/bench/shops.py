@@ -255,10 +255,10 @@ def _measure_import(count: int) -> Meter:
     return meter
 
 
-def _signed_settings() -> set[tuple[str, int]]:
+def _signed_settings() -> set[tuple[str, str]]:
     with open_fleet() as fleet:
         ledger = fleet.snapshot.documents("record/", "network/", "site/")
-        return {(stream, head.version) for stream, head in ledger.heads.items()}
+        return {(stream, head.digest) for stream, head in ledger.heads.items()}
 
 
 def _write_sheet(meter: Meter, prefix: str) -> str:

@@ -58,7 +58,7 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
 
 def test_one_command_creates_the_sites_and_their_join_files(lab: Lab) -> None:
     assert import_sheet(lab, [",".join(e) for e in (HEADER, *map(cells, SITES))]) == {"create"}
-    assert {row["site"] for row in lab.rows("get", "sites")} >= set(SITES)
+    assert {row["name"] for row in lab.rows("get", "sites")} >= set(SITES)
     assert sorted(each.stem for each in (lab.folder / "join").iterdir()) == SITES
 
 
