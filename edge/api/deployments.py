@@ -33,12 +33,13 @@ class DeploymentRow(Struct, frozen=True, kw_only=True):
     name: str
     version: Counter
     workloads: tuple[str, ...] = ()
-    expected: Annotated[Counter, doc("replicas assigned to a device")] = 0
+    expected: Annotated[Counter, doc("replicas that have a device, or await a closed one")] = 0
     healthy: Annotated[
         Counter,
         doc("number of replicas that are healthy at this revision, or at that of their hold"),
     ] = 0
     unplaced: Annotated[Counter, doc("unschedulable replicas")] = 0
+    closed: Annotated[Counter, doc("those of `expected` whose site is closed")] = 0
 
 
 class Deployments(Struct, frozen=True, kw_only=True):
@@ -166,6 +167,7 @@ class UnitRow(Struct, frozen=True, kw_only=True, gc=False):
     reconnecting: Annotated[
         bool, doc("whether its device may be offline only because the hub or broker just restarted")
     ] = False
+    closed_until: Annotated[str, doc("when its site opens, for people; empty if not closed")] = ""
 
 
 class ControlRow(Struct, frozen=True, kw_only=True):
@@ -220,6 +222,14 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     switches: Annotated[
         tuple[SwitchRow, ...], doc("sites that lack the revision's layout, in any phase")
     ] = ()
+
+    @property
+    def awaited_closed_units(self) -> list[UnitRow]:
+        """Return the replicas at closed sites, if the rollout waits for nothing else."""
+        pending = [e for e in self.units if e.wave <= self.wave and not (e.proved or e.bad)]
+        if self.phase != "rolling" or any(each.online and each.node for each in pending):
+            return []
+        return [each for each in pending if each.closed_until]
 
     @property
     def nodes_not_rolled_back(self) -> list[str]:

@@ -20,6 +20,7 @@ from edge.names import Counter
 NODE_STATES = (
     "revoked",
     "pending",
+    "closed",
     "relayed",
     "dead",
     "cut from hub",
@@ -34,7 +35,8 @@ NODE_STATES = (
 """The states that a device can be in; docs/internals/protocol.md defines each."""
 NO_UPLINK_STATES = frozenset({"relayed", "cut from hub"})
 """The states of a device that is alive, but not connected to the hub."""
-UNREACHED_STATES = frozenset({"revoked", "relayed", "dead", "cut from hub", "offline", "leaving"})
+DOWN_STATES = frozenset({"closed", "dead", "offline"})
+UNREACHED_STATES = DOWN_STATES | NO_UPLINK_STATES | {"revoked", "leaving"}
 """The states in which a device's last report is out of date."""
 Timestamp = Annotated[float, doc("seconds since the epoch, 0 for never")]
 
@@ -185,6 +187,7 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
         bool, doc("whether it may be offline only because the hub or broker just restarted")
     ] = False
     is_shut_down: Annotated[bool, doc("whether it is offline after an orderly shutdown")] = False
+    opens_at: Annotated[Timestamp, doc("in the state `closed`: when its site opens")] = 0.0
 
     @property
     def sickness(self) -> DeviceProblem | None:
@@ -205,7 +208,7 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
 
         They notice a power cut long before the broker does.
         """
-        return self.reporting and self.state not in {"dead", "revoked"}
+        return self.reporting and self.state not in {"closed", "dead", "revoked"}
 
 
 class Nodes(Struct, frozen=True, kw_only=True):

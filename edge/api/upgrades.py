@@ -31,6 +31,7 @@ class UpgradeDeviceRow(Struct, frozen=True, kw_only=True, gc=False):
     is_online: bool = True
     is_stuck: Annotated[bool, doc("whether an attempt has had no result for too long")] = False
     is_skipped: Annotated[bool, doc("whether an operator let the rollout go on without it")] = False
+    closed_until: Annotated[str, doc("when its site opens, for people; empty if not closed")] = ""
 
 
 class UpgradeWaveRow(Struct, frozen=True, kw_only=True):

@@ -44,7 +44,8 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
             nodes = join_truncated(sorted({row.node for row in own if row.node}))
             place = f" on {nodes}" if nodes else ""
             summary = f"{name} is stopped, but has {pluralise(len(own), 'replica')} left{place}"
-            yield Problem(Kind.DEPLOYMENT_STOPPING, subject, "warning", summary, advice)
+            if not all(rows.is_closed(row.node) for row in own):
+                yield Problem(Kind.DEPLOYMENT_STOPPING, subject, "warning", summary, advice)
         elif any(e.replicas for e in verified[name].workloads) and not any(e.wanted for e in own):
             summary = f"the hub has scheduled no replica of {name}"
             yield Problem(Kind.NO_REPLICAS, subject, "warning", summary, advice)

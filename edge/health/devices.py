@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from edge.api.nodes import NO_UPLINK_STATES, NodeRow, ReplicaRow
+from edge.api.nodes import DOWN_STATES, NO_UPLINK_STATES, NodeRow, ReplicaRow
 from edge.documents import schemas
 from edge.health.problems import HUB, Kind, Problem, Severity, Subject, device_subject
 from edge.health.rows import FleetRows
@@ -34,7 +34,6 @@ KIND_BY_FAULT = {
     "metrics-rule-refused": Kind.METRICS_DROPPED,
 }
 INTENDED_STATES = frozenset({"cordoned", "drained"})
-DOWN_STATES = frozenset({"dead", "offline"})
 RECONNECTS_MAX = 6
 """Reconnects in an hour that count as flapping. A person may reboot a device a few times."""
 STABLE_AFTER = 5 * MINUTE

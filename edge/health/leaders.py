@@ -5,9 +5,9 @@ A site that has no leader at all is reported by `edge.health.deployments`.
 
 from collections.abc import Iterator, Sequence
 
-from edge.api.nodes import ReplicaRow
+from edge.api.nodes import DOWN_STATES, ReplicaRow
 from edge.health import disks
-from edge.health.devices import DOWN_STATES, REPLACE_ADVICE
+from edge.health.devices import REPLACE_ADVICE
 from edge.health.problems import Kind, Problem, deployment_subject, device_subject, site_subject
 from edge.health.rows import FleetRows
 from edge.model import conditions

@@ -9,7 +9,7 @@ from msgspec import Struct
 from edge.api.blobs import ImageStore
 from edge.api.deployments import RolloutRow, UnplacedRow
 from edge.api.hub import Event, HubRow, HubStorage
-from edge.api.nodes import NodeRow, ReplicaRow
+from edge.api.nodes import DOWN_STATES, NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import Deployment, SiteStop
@@ -172,6 +172,15 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         return group_by_site(self.devices.values())
 
     @cached_property
+    def closed_sites(self) -> Mapping[str, float]:
+        """Map each site with a closed device to its opening, which may have just passed."""
+        return {row.site: row.opens_at for row in self.nodes if row.state == "closed"}
+
+    def is_closed(self, node: str) -> bool:
+        """Return whether a device is off because of its site's opening hours."""
+        return node in self.devices and self.devices[node].state == "closed"
+
+    @cached_property
     def awaited_replacements(self) -> Mapping[str, str]:
         """Map each site that has no device to the name of the device that is being replaced there.
 
@@ -235,7 +244,7 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     def connected_devices(self, site: str) -> list[NodeRow]:
         """Return a site's connected devices, without those that neighbours report as dead."""
         devices = self.devices_by_site.get(site, ())
-        return [e for e in devices if e.reporting and e.state not in {"dead", "offline"}]
+        return [e for e in devices if e.reporting and e.state not in DOWN_STATES]
 
     @cached_property
     def _stops(self) -> Mapping[str, Mapping[str, SiteStop]]:

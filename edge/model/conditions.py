@@ -117,6 +117,12 @@ MAY_SERVE = "may-serve"
 
 The code is ``sick``, ``tunnels`` (they carry no traffic) or ``uplink``.
 """
+CLOSED = "closed"
+"""The replica's ``site`` is closed ``until`` the time described. Set by the hub.
+
+The code is ``healthy`` or ``unhealthy``, as last reported, or ``unscheduled`` if it gets a device
+when the site opens.
+"""
 FAIL_ON = "fail-on"
 """``rules`` lists rules of ``[rollout] fail_on`` as ``workload/rule``, separated by spaces."""
 RULES_AWAITED = "waiting"
@@ -297,6 +303,11 @@ def is_paused(replica: HasConditions) -> bool:
 def is_stopped(replica: HasConditions) -> bool:
     """Return whether a replica's device has confirmed its site's `edgectl stop --site`."""
     return find(replica, HOLD, STOP_HOLD) is not None
+
+
+def is_closed(replica: HasConditions) -> bool:
+    """Return whether a replica does not run because of its site's opening hours."""
+    return find(replica, CLOSED) is not None
 
 
 def awaits_turn(replica: HasConditions) -> bool:

@@ -100,6 +100,20 @@ def stuck_rollback_advice(rollout: RolloutRow) -> str:
     return names and f"{cause}, so {remedy}"
 
 
+def describe_closures(units: Iterable[UnitRow]) -> str:
+    """Return text such as ``site a (closed until …)`` for these replicas; "" if none is closed."""
+    closed = sorted({(e.closed_until, e.site) for e in units if e.closed_until})
+    groups = names_by_reason((site, until) for until, site in closed).items()
+    texts = (f"site {join_truncated(sites)} (closed until {until})" for until, sites in groups)
+    return join_truncated(texts, separator="; ")
+
+
+def describe_closed_wait(row: RolloutRow) -> str:
+    """Return the reason of a rollout that goes on when a closed site opens, or ""."""
+    sites = describe_closures(row.awaited_closed_units)
+    return f"waiting for {sites}" if sites else ""
+
+
 def format_health(healthy: int, unverified: int, total: int) -> str:
     """Format a rollout's progress, such as ``2/3 replicas healthy, 1 not verified``.
 

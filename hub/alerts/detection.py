@@ -6,7 +6,9 @@ from collections.abc import Iterable, Mapping
 from msgspec import structs
 
 from edge.api.alerts import AlertKind
+from edge.documents import SiteRecord
 from edge.health import FleetRows, Kind, Problem, deployments, recovery
+from edge.rollout import opening_hours
 from edge.upgrades.releases import REBOOTING_FEATURE
 from edge.util.text_utils import join_truncated
 from edge.util.units import DAY, HOUR, MINUTE
@@ -145,10 +147,21 @@ def _with_grace(entry: DetectedProblem, problem: Problem, rows: FleetRows) -> De
     )
 
 
+def _has_missed_opening(node: str, rows: FleetRows) -> bool:
+    """Return whether a device's site opened a short time ago, and it has not been on since."""
+    device = rows.devices[node]
+    record = rows.ledger.newest(SiteRecord).get(device.site)
+    earlier = rows.now - DELAYS[Kind.DEVICE_OFFLINE]
+    closure = opening_hours.find_excuse(record.hours, earlier) if record else None
+    return closure is not None and device.last_seen < closure.opens_at <= earlier
+
+
 def _delay(problem: Problem, rows: FleetRows) -> float:
     delay = DELAYS.get(problem.kind, 0.0)
     if problem.kind is Kind.VOLUME_LEFT_BEHIND and problem.code == "replicated":
         return MINUTE  # a device that returns after a failover first has to set its data aside
+    if problem.kind is Kind.DEVICE_OFFLINE and _has_missed_opening(problem.subject.node, rows):
+        delay = 0.0  # it has already had the grace period of the opening
     if problem.kind is Kind.NO_STANDBY and problem.code == "first-sync":
         delay = DELAYS[Kind.FIRST_SYNC]
     if problem.kind is Kind.WORKLOAD_STARTING:

@@ -97,6 +97,7 @@ class SensorMonitor:
         inputs = SilenceInput(
             replicas={source: row for source, row in replicas.items() if _should_record(row)},
             empty_sites=rows.awaited_replacements.keys(),
+            resting_nodes={e.name for e in rows.nodes if e.state == "closed" and e.is_shut_down},
             workloads=workloads,
             series=database.series.values(),
             uploads=service.uploads,

@@ -21,6 +21,8 @@ class SilenceInput(Struct, frozen=True, kw_only=True):
     """The sources that should record now."""
     empty_sites: Collection[str] = ()
     """The sites that have no replicas, because their only device is being replaced."""
+    resting_nodes: Collection[str] = ()
+    """The devices that shut down in order for their site's closing. Silence counts from its end."""
     workloads: Mapping[str, Workload]
     series: Iterable[StoredSeries]
     uploads: Mapping[str, DeviceUpload]
@@ -46,6 +48,8 @@ class SilenceDetector:
         self._started_at = {
             e: 0.0 if before is None else before.get(e, now) for e in inputs.replicas
         }
+        resting = (e for e, row in inputs.replicas.items() if row.node in inputs.resting_nodes)
+        self._started_at |= dict.fromkeys(resting, now)
         by_source = defaultdict(list)
         for series in inputs.series:
             by_source[series.key.source].append(series)
@@ -62,7 +66,7 @@ class SilenceDetector:
                 send_every = max(announced, intervals.get(key, longest))
                 since = max(last_at, self._started_at[source])
                 if not last_at:
-                    since = unmatched_since[key] = self._unmatched_since.get(key, now)
+                    since = unmatched_since[key] = max(since, self._unmatched_since.get(key, now))
                 if now >= last_at + missing_for + send_every + DELIVERY_TIME:
                     is_overdue = inputs.is_overdue(row.node, since + missing_for, send_every)
                     silent.append(SilentSensor(key, row.site, last_at, is_overdue, rule))

@@ -14,7 +14,7 @@ from edge.api.upgrades import UpgradeProgress
 from edge.errors import StoreError
 from edge.names import Counter
 from edge.runs.history import RUN_EVENT_KIND
-from hub.api import requests, rows
+from hub.api import closed_rows, mesh_rows, requests
 from hub.api.openapi import LONG_POLL_LIMIT_TEXT, Route, query_param
 from hub.api.permissions import Access
 from hub.api.polling import LongPoller
@@ -42,7 +42,7 @@ class FleetRoutes(Struct):
 
         def render() -> Neighbours:
             view = self.writer.state.view(self.writer.clock())
-            return Neighbours(neighbours=rows.mesh_connectivity_rows(view, site))
+            return Neighbours(neighbours=mesh_rows.mesh_connectivity_rows(view, site))
 
         return await requests.long_poll(request, self.poll, render)
 
@@ -104,7 +104,8 @@ class FleetRoutes(Struct):
         def render() -> UpgradeProgress:
             state = self.writer.state
             now = self.writer.clock()
-            return state.plan_upgrade(state.device_statuses(now), now).progress
+            view = state.view(now)
+            return closed_rows.mark_upgrade(state.plan_upgrade(view.statuses, now).progress, view)
 
         return await requests.long_poll(request, self.poll, render)
 

@@ -79,7 +79,8 @@ class MetricsRoutes(Struct):
             now,
             view.targets.previous,
         )
-        metrics.add_replication_metrics(exposition, units)
+        closed = {name for name, link in view.connectivity.items() if link.closure}
+        metrics.add_replication_metrics(exposition, units, closed)
         for count, (name, device) in enumerate(view.statuses.items()):
             if not device.is_revoked:
                 expiries = (each.not_after for each in view.issued.get(name, ()))

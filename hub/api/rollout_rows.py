@@ -15,7 +15,8 @@ from edge.documents import Deployment, schemas
 from edge.model.conditions import UNVERIFIED_HARDWARE, UNVERIFIED_STOPPED
 from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
-from edge.status.rollout_status import ROLLED_BACK_PHASES
+from edge.status.rollout_status import ROLLED_BACK_PHASES, describe_closed_wait
+from hub.api import closed_rows
 from hub.api.switch_rows import switch_rows
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.inputs import CurrentPlacement
@@ -113,7 +114,7 @@ def _rollout_row(
     control = None
     if order := snapshot.fleet.ledger.controls.get(name):
         control = ControlRow(version=order.version, action=order.action, target=order.target)
-    return RolloutRow(
+    row = RolloutRow(
         name=name,
         version=newest.version,
         fallback=newest.fallback,
@@ -133,6 +134,7 @@ def _rollout_row(
         units=tuple(_replica_row(each, step, snapshot.fleet) for each in replicas),
         switches=switch_rows(snapshot.fleet.switches, snapshot.fleet.statuses, name),
     )
+    return structs.replace(row, reason=describe_closed_wait(row) or row.reason)
 
 
 def list_deployment_revisions(history: RevisionHistory, name: str) -> tuple[Revision, ...]:
@@ -257,4 +259,5 @@ def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> U
         reason=unit.reason,
         log=sealed_log_row(unit.log),
         reconnecting=device is not None and device.is_reconnecting,
+        closed_until=closed_rows.closed_until(fleet, unit.node),
     )

@@ -41,7 +41,7 @@ CSV_POINTS_MAX = 500_000
 """`edgectl dashboard` holds a whole download in memory."""
 CSV_POINTS_PER_QUERY = 5000
 """Keeps each query short, because commits wait for it."""
-UNREACHABLE_STATES = frozenset({"dead", "offline", "relayed"})
+UNREACHABLE_STATES = frozenset({"closed", "dead", "offline", "relayed"})
 """A device in one of these states cannot send its readings."""
 LOAD_TIMEOUT = 10.0
 """Seconds after which a page is served without its charts."""

@@ -27,6 +27,7 @@ from edge.documents import Report
 from edge.model import Neighbour
 from edge.model.conditions import BOOT_WAIT_REASON
 from edge.names import NodeName
+from edge.rollout.opening_hours import Closure
 from edge.trust import Ledger
 from hub.fleet.devices import DeviceStatus
 from netmesh import gossip
@@ -96,6 +97,8 @@ class Connectivity(Struct, frozen=True, kw_only=True, gc=False):
     reason: str = ""
     is_awaited: bool = False
     """Whether its neighbours wait for it to boot before they take over its data and jobs."""
+    closure: Closure | None = None
+    """Set if its site's opening hours explain why it is off (`hub.fleet.closed_sites`)."""
 
 
 CONNECTED = Connectivity(state="heard")

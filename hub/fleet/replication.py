@@ -65,7 +65,8 @@ def with_recovery_advice(
     ``stalled`` has each deployment and site whose layout switch waits for an offline device.
     """
     sick = {each.name for each in devices.values() if each.sickness}
-    stranded = [at for at, e in enumerate(rows) if e.wanted and _may_be_stranded(e, sick)]
+    expected = ((at, e) for at, e in enumerate(rows) if e.wanted and not conditions.is_closed(e))
+    stranded = [at for at, row in expected if _may_be_stranded(row, sick)]
     if not stranded:
         return rows
     holders = device_data((each for each in devices.values() if each.data), now=0.0)

@@ -4,7 +4,7 @@ Names follow the Prometheus conventions: base units, and ``_total`` for counters
 custom metrics of workloads share one metric with the label ``name``.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from functools import cache, partial
 
 from edge.api.deployments import DeploymentRow
@@ -48,6 +48,7 @@ REPLICAS_EXPECTED = Metric("tutti_deployment_replicas_expected", "replicas assig
 REPLICAS_HEALTHY = Metric(
     "tutti_deployment_replicas_healthy", "healthy replicas of the deployment's current revision"
 )
+REPLICAS_CLOSED = Metric("tutti_deployment_replicas_closed", "expected replicas at closed sites")
 REPLICAS_UNSCHEDULABLE = Metric("tutti_deployment_replicas_unplaced", "unschedulable replicas")
 JOB_RUNNING = Metric("tutti_job_running", "whether the job is running")
 JOB_NEXT_RUN = Metric("tutti_job_next_run_timestamp_seconds", "when the job is next due to run")
@@ -140,14 +141,20 @@ def add_job_metrics(out: MetricsPage, row: NodeRow, replicas: Iterable[ReplicaSt
                 out.add_sample(JOB_NEXT_RUN, job.next_at, labels)
 
 
-def add_replication_metrics(out: MetricsPage, units: Iterable[ReplicatedUnit]) -> None:
-    """Add the age of each copy. It keeps growing while the original's device is offline."""
+def add_replication_metrics(
+    out: MetricsPage, units: Iterable[ReplicatedUnit], closed: Container[str] = ()
+) -> None:
+    """Add the age of each copy. It keeps growing while the original's device is offline.
+
+    The copies of an original on one of the ``closed`` devices do not count as behind.
+    """
     for unit in units:
         labels = {"deployment": deployment_of(unit.slot), "workload": workload_of(unit.slot)}
         labels |= {"replica": replica_of(unit.slot)}
         labels |= {"node": unit.device.name, "site": unit.device.site}
         ages = {copy.node: copy.age for copy in unit.copies if copy.age is not None}
-        out.add_sample(REPLICATION_BEHIND, float(unit.is_behind), labels)
+        is_behind = unit.is_behind and unit.device.name not in closed
+        out.add_sample(REPLICATION_BEHIND, float(is_behind), labels)
         out.add_sample(REPLICATION_COPIES, len(ages), labels)
         for standby, age in ages.items():
             out.add_sample(REPLICATION_COPY_AGE, age, labels | {"standby": standby})
@@ -159,6 +166,7 @@ def add_deployment_metrics(out: MetricsPage, rows: Iterable[DeploymentRow]) -> N
         labels = {"deployment": row.name}
         out.add_sample(REPLICAS_EXPECTED, row.expected, labels)
         out.add_sample(REPLICAS_HEALTHY, row.healthy, labels)
+        out.add_sample(REPLICAS_CLOSED, row.closed, labels)
         out.add_sample(REPLICAS_UNSCHEDULABLE, row.unplaced, labels)
 
 

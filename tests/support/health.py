@@ -1,13 +1,15 @@
 """A hub's state with two devices, and what the views make of its rows."""
 
+from datetime import UTC, datetime
 from typing import Any
 
 from msgspec.structs import replace
 
 from edge import health
 from edge.api.alerts import AlertRow
+from edge.documents import SiteRecord
 from edge.health import FleetRows
-from edge.model import Neighbour, Run, sickness
+from edge.model import Hours, Neighbour, Run, sickness
 from edge.tools.ctl import diagnostics
 from edge.tools.ctl.diagnostics import LocalState
 from edge.tools.ctl.output.findings import Finding
@@ -53,6 +55,13 @@ def hub(*documents: bytes, **changes: Any) -> HubState:
 def disconnect(state: HubState, device: Device) -> None:
     """Mark a device offline, as its MQTT last will does."""
     state.presence[device.id] = DevicePresence(is_online=False, at=NOW)
+
+
+def site_hours(opened_ago: float) -> SiteRecord:
+    """Return a record with ten daily hours, which began ``opened_ago`` seconds before `NOW`."""
+    opening = datetime.fromtimestamp(NOW - opened_ago, UTC)
+    hours = Hours(opens=f"{opening.minute} {opening.hour} * * *", lasts=36_000.0)
+    return builders.site_record(timezone="UTC", hours=hours)
 
 
 def kill_n1(state: HubState, *replicas: Any) -> None:

@@ -9,6 +9,7 @@ from edge import health
 from edge.api.alerts import AlertRow
 from edge.api.broker import BrokerCheck
 from edge.health import FleetRows, Problem, addresses, expiry
+from edge.health.closed_sites import awaits_opening
 from edge.health.devices import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
 from edge.tools.ctl import root_causes
 from edge.tools.ctl.output import tables
@@ -89,7 +90,9 @@ def _passed_checks(rows: FleetRows, problems: Sequence[Problem]) -> Iterator[Fin
         yield passed_finding("broker", "reachable, with a valid fleet certificate")
     if devices := rows.devices.values():
         ready = sum(row.state == "ready" for row in devices)
-        yield passed_finding("devices", f"{ready} of {len(devices)} are ready")
+        closed = sum(row.state == "closed" for row in devices)
+        others = f", {closed} closed" if closed else ""
+        yield passed_finding("devices", f"{ready} of {len(devices)} are ready{others}")
     if versions := Counter(row.version for row in devices if row.version):
         counts = (f"{key} on {pluralise(count, 'device')}" for key, count in versions.most_common())
         yield passed_finding("versions", f"edge-node {join_truncated(counts)}")
@@ -100,10 +103,15 @@ def _passed_checks(rows: FleetRows, problems: Sequence[Problem]) -> Iterator[Fin
         yield passed_finding("upgrade", f"upgrade {rows.upgrade.target} is {rows.upgrade.phase}")
     has_unready = any(row.healthy and not row.is_working for row in rows.current_replicas)
     if failed.isdisjoint({"replicas", "jobs"}) and not has_unready:
-        count = len(rows.current_replicas)
-        yield passed_finding(
-            "replicas", f"{pluralise(count, 'replica')}, all healthy" if count else "none"
-        )
+        yield passed_finding("replicas", _count_replicas(rows))
+
+
+def _count_replicas(rows: FleetRows) -> str:
+    count = len(rows.current_replicas)
+    state = "all healthy"
+    if closed := sum(not e.healthy and awaits_opening(e, rows) for e in rows.current_replicas):
+        state = f"{count - closed} healthy, {closed} at closed sites"
+    return f"{pluralise(count, 'replica')}, {state}" if count else "none"
 
 
 def _key(local: LocalState) -> Finding:

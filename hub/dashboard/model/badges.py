@@ -1,4 +1,4 @@
-"""The dashboard's nine status badges, and which device and replica states map to each.
+"""The dashboard's status badges, and which device and replica states map to each.
 
 Red means that a service is down, not just that a machine is off. The worst badge is the one that an
 operator should look at first.
@@ -8,7 +8,9 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Literal, get_args
 
-Badge = Literal["down", "warning", "offline", "isolated", "new", "inactive", "busy", "wait", "ok"]
+Badge = Literal[
+    "down", "warning", "offline", "isolated", "new", "inactive", "busy", "wait", "closed", "ok"
+]
 WORST_FIRST: tuple[Badge, ...] = get_args(Badge)
 DEVICE_FILTER_LABELS: dict[Badge, str] = {
     "down": "down",
@@ -17,6 +19,7 @@ DEVICE_FILTER_LABELS: dict[Badge, str] = {
     "isolated": "isolated",
     "new": "new",
     "inactive": "inactive",
+    "closed": "closed",
     "ok": "online",
 }
 """Status badge → its label in the dashboard's device filter."""
@@ -32,6 +35,7 @@ DEVICE_BADGES: dict[str, Badge] = {
     "cordoned": "inactive",
     "leaving": "inactive",
     "revoked": "inactive",
+    "closed": "closed",
     "ready": "ok",
 }
 """Device state (see `edge.api.nodes`) → badge."""

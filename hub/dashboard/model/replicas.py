@@ -23,6 +23,7 @@ REPLICA_LABELS: dict[Badge, str] = {
     "busy": "in transition",
     "isolated": "isolated",
     "offline": "offline",
+    "closed": "closed",
     "wait": "waiting",
     "inactive": "inactive",
     "down": "down",
@@ -134,7 +135,7 @@ def _rank(replica: ReplicaSummary) -> tuple[bool, int, int]:
 
 def _badge(row: ReplicaRow, states: Mapping[str, str]) -> Badge:
     if not row.node:
-        return "down"
+        return "closed" if conditions.is_closed(row) else "down"
     if conditions.find(row, conditions.NOT_READY):
         return "busy"
     if row.healthy or row.state == "failed":  # a function's failed run that is tolerated

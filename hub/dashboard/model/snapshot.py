@@ -12,7 +12,7 @@ from msgspec import Struct, field, structs
 from edge import health, trust
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubRow
-from edge.api.nodes import ReplicaRow, VoucherRow
+from edge.api.nodes import DOWN_STATES, ReplicaRow, VoucherRow
 from edge.health import FleetRows, Kind, Problem
 from edge.health.addresses import SiteAddress, list_addresses
 from edge.names import site_and_number
@@ -192,7 +192,7 @@ def _with_last_contact(
     heartbeats = {each.peer: each.at for each in reversed(failed) if each.at <= now}
     updated = dict(summaries)
     for name, device in summaries.items():
-        if device.state in {"dead", "offline"}:
+        if device.state in DOWN_STATES:
             measured_at = metrics.last_measured_at(name) if metrics else 0.0
             since = max(device.since, measured_at, heartbeats.get(name, 0.0))
             updated[name] = structs.replace(device, since=since)

@@ -183,7 +183,12 @@ def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterat
         if unit and not is_over and _is_pending(row, unit):
             badge = waves.replica_progress_badge(row, unit)
             busy = "rolling back" if row.phase == "going-back" else "updating"
-            labels = {"down": "update failed", "offline": "offline", "busy": busy}
+            labels = {
+                "down": "update failed",
+                "offline": "offline",
+                "closed": "closed",
+                "busy": busy,
+            }
             state = labels.get(badge, "waiting")
             text = _progress_text(row, unit)
         elif replica.badge != "ok":
@@ -238,7 +243,8 @@ def _list_copies(snapshot: DashboardSnapshot, name: str) -> Iterator[VolumeCopy]
     ):
         status: tuple[Badge, str] = ("warning", "behind") if unit.is_behind else ("ok", "in sync")
         if not unit.device.is_reporting:
-            status = ("offline", "offline")
+            is_closed = snapshot.devices[unit.device.name].state == "closed"
+            status = ("closed", "closed") if is_closed else ("offline", "offline")
         for standby, age in [(copy.node, copy.age) for copy in unit.copies] or [("", None)]:
             yield VolumeCopy(
                 replica=replica_of(unit.slot),
@@ -255,7 +261,8 @@ def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
     if row.phase == "going-back":
         return unit.reason or f"on revision {unit.version}"
     if not unit.online:
-        return f"on revision {unit.version}; skipped, gets revision {row.version} when back online"
+        cause = f"closed until {unit.closed_until}" if unit.closed_until else "skipped"
+        return f"on revision {unit.version}; {cause}, gets revision {row.version} when back online"
     if unit.reason:
         return unit.reason
     if unit.healthy and unit.version == row.version:

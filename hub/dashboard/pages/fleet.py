@@ -33,9 +33,10 @@ TILE_STYLES: dict[Badge, tuple[str, str]] = {
     "offline": ("tint-muted", "offline"),
     "isolated": ("tint-isolated", "isolated"),
     "new": ("tint-new", "new"),
+    "closed": ("tint-muted", "closed"),
 }
 """A site's worst badge → the CSS class and the label of its tile."""
-FAULT_BADGES = TILE_STYLES.keys() - {"new"}
+FAULT_BADGES = TILE_STYLES.keys() - {"new", "closed"}
 
 DeploymentRow = tuple[DeploymentSummary, Sequence[FleetRevision]]
 """A deployment, and the revisions that its sites run."""
@@ -97,7 +98,9 @@ def build_page(
     tiles = site_tiles(shown, snapshot)
     drawn = tiles
     if len(tiles) > SITES_SHOWN_MAX:
-        drawn = [each for each in tiles if each.badge != "ok" or filters.is_filtered]
+        drawn = [
+            each for each in tiles if each.badge not in {"ok", "closed"} or filters.is_filtered
+        ]
     items = attention.list_items(snapshot)
     populated = {each.site for each in devices}
     empty = sorted(each for each in snapshot.sites - populated if filters.matches(each, ""))
@@ -169,7 +172,8 @@ def _tile(site: str, devices: Sequence[DeviceSummary]) -> SiteTile:
     counts = count_badges(badges)
     badge = next(iter(counts))
     tint, label = TILE_STYLES.get(badge, ("", ""))
-    is_whole = badge == "offline" and counts[badge] == len(badges) > 1
+    is_off = badge == "closed" or (badge == "offline" and len(badges) > 1)
+    is_whole = is_off and counts[badge] == len(badges)
     state = label if is_whole else f"{counts[badge]} {label}"
     return SiteTile(
         name=site or "no site",

@@ -25,6 +25,7 @@ EVENTS_SHOWN_MAX = 8
 DEVICE_STATE_HEADLINES = {
     "ready": "is online",
     "down": "has replicas that are down",
+    "closed": "is off while its site is closed",
     "dead": "is dead",
     "offline": "is offline",
     "relayed": "cannot reach the hub",
@@ -83,7 +84,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
     is_trusted = not is_unapproved and device.state != "revoked"
     title = f"{name} {DEVICE_STATE_HEADLINES.get(device.state, f'is {device.state}')}."
     notices = attention.site_notices(snapshot, device.site, {name})
-    is_troubled = device.state == "ready" and (
+    is_troubled = device.state in {"ready", "closed"} and (
         verdict.needs_attention(snapshot, node=name)
         or any(each.badge in {"down", "warning"} for each in notices)
     )

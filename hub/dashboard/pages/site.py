@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge.api.nodes import DOWN_STATES
 from edge.health.addresses import SiteAddress
 from edge.health.site_summaries import SiteSummary, summarise_sites
 from edge.names import NodeName, Slot
@@ -12,7 +13,7 @@ from edge.util.text_utils import join_truncated, pluralise
 from edge.util.units import DAY
 from hub.api.takeover_reasons import FailoverCandidates, FailoverCheckInput
 from hub.dashboard.model.badges import Badge, count_badges
-from hub.dashboard.model.devices import DeviceSummary, is_or_are
+from hub.dashboard.model.devices import DeviceSummary, as_sentence, is_or_are
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
@@ -73,7 +74,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
     (summary,) = summarise_sites(rows.ledger, [name], rows.nodes, rows.replicas)
     badges = count_badges(each.badge for each in devices)
     worst, count = next(iter(badges.items()), ("inactive", 0))
-    online = sum(each.state not in {"dead", "offline", "pending"} for each in devices)
+    online = sum(each.state not in {*DOWN_STATES, "pending"} for each in devices)
     statuses = snapshot.rollouts.fleet.statuses
     is_well = not verdict.needs_attention(snapshot, site=name)
     state = "healthy" if is_well else verdict.ATTENTION_TAB
@@ -89,7 +90,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
         title=_title(name, devices, replicas, is_well=is_well),
         text=_text(devices, replicas),
         address=snapshot.addresses.get(name),
-        tab=state if worst == "ok" else f"{count} {worst}",
+        tab=state if worst == "ok" or (worst == "closed" and not is_well) else f"{count} {worst}",
         attention=notices,
         revisions=revisions.list_site_revisions(snapshot, name),
         mesh=mesh.build_mesh_diagram(devices, statuses, _current_failure(snapshot, name)),
@@ -140,11 +141,14 @@ def _title(
         return f"{name} is running without {join_truncated(dead)}."
     if down := sum(each.badge == "down" for each in replicas):
         return f"{name}: {pluralise(down, 'replica')} down."
-    return f"{name} is up." if is_well else verdict.qualify_headline(f"{name} is up.")
+    title = f"{name} is {'closed' if all(e.state == 'closed' for e in devices) else 'up'}."
+    return title if is_well else verdict.qualify_headline(title)
 
 
 def _text(devices: Sequence[DeviceSummary], replicas: Sequence[ReplicaSummary]) -> str:
     """Summarise how many replicas are healthy, down and moved."""
+    if {each.state for each in devices} == {"closed"}:
+        return as_sentence(devices[0].reason)
     badges = count_badges(each.badge for each in replicas)
     unverified = sum(each.is_unverified for each in replicas)
     healthy = badges.get("ok", 0) - unverified
@@ -153,6 +157,7 @@ def _text(devices: Sequence[DeviceSummary], replicas: Sequence[ReplicaSummary]) 
     parts = [f"{healthy} of {pluralise(len(replicas), 'replica')} healthy"]
     parts += [f"{unverified} not verified"] if unverified else []
     parts += [f"{badges['offline']} unknown"] if "offline" in badges else []
+    parts += [f"{badges['closed']} switched off"] if "closed" in badges else []
     parts += [f"{down} down"] if down else []
     parts += [f"{moved} failed over to neighbours"] if moved else []
     return f"{', '.join(parts)}." if replicas else "Nothing runs here."
@@ -166,7 +171,7 @@ def _outlook(
         device
         for each in devices
         if (device := view.statuses[NodeName(each.name)]).is_reporting
-        and each.state not in {"dead", "pending", "revoked", "leaving"}
+        and each.state not in {"closed", "dead", "pending", "revoked", "leaving"}
     ]
     if not online or len(online) > FAILOVER_CHECK_DEVICES_MAX:
         return None

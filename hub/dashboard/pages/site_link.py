@@ -27,6 +27,7 @@ DEVICE_STATES: dict[Badge, str] = {
     "isolated": "poorly connected",
     "new": "awaiting approval",
     "inactive": "out of service",
+    "closed": "closed",
 }
 
 
@@ -75,6 +76,8 @@ def build_page(
     state = _describe_state(devices, replicas, known.alerts)
     if not state and verdict.needs_attention(snapshot, site=site):
         state = "needs attention"
+    if not state and all(each.badge == "closed" for each in devices):
+        state = "is closed"
     title = f"{site} {state or ('is up' if is_complete else 'is being checked')}."
     return SiteLinkPage(
         name=site,
@@ -112,8 +115,8 @@ def _describe_state(
         return f"has {pluralise(down, 'application')} down"
     if active := sum(not each.is_resolving for each in alerts):
         return f"has {pluralise(active, 'alert')}"
-    is_well = all(each.badge == "ok" for each in (*devices, *replicas))
-    return "" if is_well else "is not fully up"
+    badges = {each.badge for each in (*devices, *replicas)}
+    return "" if badges in ({"ok"}, {"closed"}) else "is not fully up"
 
 
 def _without_heading(alert: AlertRow, site: str) -> AlertRow:

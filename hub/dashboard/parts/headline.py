@@ -126,10 +126,12 @@ def _replica_summary(
         return "Nothing is deployed yet."
     if healthy == total > 1:
         return f"All {total} replicas are healthy."
-    changing = total - healthy - unreachable - down - unverified
+    closed = badges.get("closed", 0)
+    changing = total - healthy - unreachable - down - unverified - closed
     counts = {
         "not verified": unverified,
         "on unreachable devices": unreachable,
+        "at closed sites": closed,
         "in transition": changing,
         "down": down,
     }

@@ -6,6 +6,7 @@ from math import cos, hypot, pi, sin
 
 from msgspec import Struct
 
+from edge.api.nodes import DOWN_STATES
 from edge.model import Neighbour
 from edge.names import NodeName, deployment_of
 from edge.util.text_utils import join_truncated, pluralise
@@ -119,7 +120,7 @@ def _reported_links(
     return {
         (each.name, peer.name): _link_state(peer)
         for each in devices
-        if each.state not in {"dead", "offline", "relayed", "cut from hub", "pending"}
+        if each.state not in {*DOWN_STATES, "relayed", "cut from hub", "pending"}
         if (report := statuses[NodeName(each.name)].report)
         for peer in report.neighbours
         if peer.name in names and peer.state != "unknown"

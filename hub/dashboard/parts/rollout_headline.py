@@ -119,6 +119,8 @@ def _text(row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: boo
         text = f"{healthy} of {pluralise(len(replicas), 'replica')} healthy"
         if unverified:
             text += f", {unverified} not verified"
+        if closed := sum(each.badge == "closed" for each in replicas):
+            text += f", {closed} at closed sites"
         located = [(e.row.site or site_and_number(e.row.slot)[0], e.badge) for e in replicas]
         sites = {site for site, _ in located if site}
         if len(sites) <= MAX_SITES_IN_DETAIL:

@@ -14,7 +14,7 @@ from hub.dashboard.model.devices import is_or_are
 
 BADGES_PER_WAVE_MAX = 150
 """The largest rollout wave that shows one status badge per replica. Larger waves show counts."""
-BADGE_ORDER: tuple[Badge, ...] = ("ok", "down", "busy", "offline", "wait")
+BADGE_ORDER: tuple[Badge, ...] = ("ok", "down", "busy", "offline", "closed", "wait")
 
 
 class RolloutWaveProgress(Struct, frozen=True, kw_only=True):
@@ -43,7 +43,7 @@ def replica_progress_badge(row: RolloutRow, unit: UnitRow) -> Badge:
     if unit.proved:  # it stays verified when its device goes offline
         return "ok"
     if not unit.online:
-        return "offline"
+        return "closed" if unit.closed_until else "offline"
     return "busy" if row.version in {unit.wanted, unit.version} else "wait"
 
 
@@ -91,8 +91,9 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> RolloutWaveProgress:
 
 def _text(row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past: bool) -> str:
     busy = counts.get("busy", 0)
-    unreachable = counts.get("offline", 0)
-    offline = f"{unreachable} offline" if unreachable else ""
+    unreachable = counts.get("offline", 0) + counts.get("closed", 0)
+    cause = " or ".join(each for each in ("offline", "closed") if each in counts)
+    offline = f"{unreachable} {cause}" if unreachable else ""
     if is_past and counts.get("down"):
         return f"{counts['down']} failed."
     if is_past:
@@ -100,7 +101,7 @@ def _text(row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past:
     if number > row.wave:
         if unreachable:
             are = is_or_are(unreachable)
-            return f"{unreachable} of them {are} offline: {_later(unreachable)}."
+            return f"{unreachable} of them {are} {cause}: {_later(unreachable)}."
         return f"Devices update only after wave {number - 1} is verified."
     is_rollback = row.phase in ROLLBACK_PHASES
     changing = f"{busy} {'rolling back' if is_rollback else 'updating'}" if busy else ""

@@ -23,9 +23,12 @@ from edge.services.floating_address import AddressStatus, encode_status
 from edge.tools.ctl import diagnostics
 from edge.tools.ctl import health_rows as edgectl_rows
 from edge.tools.ctl.fleet import overview
+from edge.tools.ctl.waiting.upgrade import FleetUpgrade
 from edge.upgrades import releases
+from edge.util.units import HOUR, MINUTE
 from hub.alerts import lifecycle, loop
-from hub.api import health_rows
+from hub.api import closed_rows, health_rows
+from hub.api.rows import deployment_rows
 from hub.dashboard.model import snapshot
 from hub.dashboard.pages import router, site_link
 from hub.dashboard.parts import attention, headline
@@ -51,6 +54,7 @@ from tests.support.health import (
     kill_n1,
     sick_neighbour,
     sick_report,
+    site_hours,
 )
 from tests.support.rollout_hub import rolled_back
 from tests.support.stateful import ReplicatingFleet, primary
@@ -165,6 +169,12 @@ def backups(**status):
     return BackupHub().runs(**status).state
 
 
+def closed(state, *devices, opened_ago=-HOUR):
+    state.add_document(builders.trust.judge(signed(site_hours(opened_ago)), state.ledger, NOW))
+    everyone = (builders.Device(name) for name in state.ledger.names)
+    return offline(state, *(devices or everyone))
+
+
 STATES = {
     "healthy": (lambda: hub_with_workload({}), "", ""),
     "no broker": (without_broker, "error", "broker-unreachable"),
@@ -204,6 +214,23 @@ STATES = {
     "idle device offline": (lambda: offline(hub_with_workload({}), N2), "warning", ""),
     "device offline": (lambda: offline(hub_with_workload({}), N1), "error", "device-gone"),
     "site offline": (lambda: offline(hub(), N1, N2), "warning", ""),
+    "closed": (lambda: closed(hub_with_workload({})), "", ""),
+    "closed, with an address": (lambda: closed(floating("holding", "standby")), "", ""),
+    "closed, with a quorum": (lambda: closed(revoked_voter()), "notice", ""),
+    "closed, with an old backup": (
+        lambda: closed(backups(last=record(taken_at=NOW - 2 * DAY))),
+        "",
+        "",
+    ),
+    "closed, with a fork": (lambda: closed(troubled_fleets.forked()), "error", "data-left-behind"),
+    "closed, and stopped": (lambda: closed(hub_with_workload({}, replicas=0)), "", ""),
+    "just opened": (lambda: closed(hub_with_workload({}), opened_ago=14 * MINUTE), "", ""),
+    "off after its opening": (
+        lambda: closed(hub_with_workload({}), opened_ago=15 * MINUTE),
+        "error",
+        "device-gone",
+    ),
+    "one device lost at night": (lambda: closed(hub_with_workload({}), N1), "error", "device-gone"),
     "device dead": (dead, "error", "device-gone workload-down"),
     "failed over": (lambda: dead(builders.status("web/web.1", term=2)), "warning", ""),
     "not ready": (
@@ -239,6 +266,7 @@ STATES = {
     "switch blocked": (lambda: switching("blocked"), "error", "rollout-stuck"),
     "upgrade failed": (lambda: upgrade("failed"), "error", "upgrade-failed"),
     "upgrade blocked": (lambda: upgrade("blocked"), "notice", "upgrade-stuck"),
+    "upgrade waits for an opening": (lambda: closed(upgrade("pending")), "", ""),
     "upgrade aborted": (lambda: upgrade("failed", action="abort"), "notice", ""),
     "no copy": (lambda: ReplicatingFleet(primary(copies=())).state, "error", "replication-lag"),
     "backed up": (lambda: backups(last=record()), "", ""),
@@ -294,8 +322,8 @@ def test_all_views_agree(build, severity, kinds):
     assert bool(dashboard(state, alerts)) != overview.summarise(rows, alerts).ok
 
 
-WELL_TABS = ("healthy ·", "ready ·", "done ·", "stopped ·")
-WELL_HEADLINES = (" is up.", " is online.", " is deployed.")
+WELL_TABS = ("healthy ·", "ready ·", "done ·", "stopped ·", "closed ·")
+WELL_HEADLINES = (" is up.", " is online.", " is deployed.", " is closed.")
 
 
 def says_all_is_well(html):
@@ -341,6 +369,29 @@ def test_all_pages_agree_with_status(build, has_alerts):
     for site in rows.devices_by_site:
         shared = site_link.render_page(site_link.build_page(taken, site, Alerts(), clock), clock)
         assert says_all_is_well(shared) == says_all_is_well(render(f"/sites/{site}"))
+
+
+def test_every_view_calls_a_closed_site_closed():
+    state = closed(hub_with_workload({}))
+    status = overview.summarise(api_rows(state), ())
+    assert {each.state for each in (*status.devices, *status.deployments)} == {"closed"}
+    taken = snapshot.take_snapshot(state, snapshot.DashboardExtras(), NOW)
+    for path in ("/", "/wall", "/sites/home", "/nodes/n1", "/deployments/web"):
+        html = router.render_page(path, "", taken, NOW).page
+        assert "status closed" in html or "badge closed" in html, path
+    shared = site_link.build_page(taken, "home", Alerts(), TimeFormatter(now=NOW))
+    assert {each.state for each in (*shared.devices, *shared.replicas)} == {"closed"}
+    (counts,) = deployment_rows(state.view(NOW))
+    assert counts.expected == counts.closed == 1
+
+
+def test_an_upgrade_names_the_opening_that_it_waits_for():
+    state = closed(upgrade("pending"))
+    view = state.view(NOW)
+    progress = closed_rows.mark_upgrade(state.plan_upgrade(view.statuses, NOW).progress, view)
+    result = FleetUpgrade(target=1).progress(progress, 0.0)
+    assert result.state == "running"
+    assert any(view.connectivity["n1"].closure.until in line for line in result.lines)
 
 
 def test_the_views_name_the_holder_of_a_floating_address():

@@ -34,7 +34,7 @@ from tests.hub.cold_room_hub import COLD, N1, N2, SOURCE, WARM, at, curve
 from tests.support import builders, offline_hub
 from tests.support.alerting import deliver_all, write_config
 from tests.support.builders import NOW, Device, signed
-from tests.support.health import api_rows, dashboard, doctor_findings
+from tests.support.health import api_rows, dashboard, doctor_findings, site_hours
 from tests.support.readings import Freezer
 from tests.support.receivers import receiving
 
@@ -351,6 +351,34 @@ async def test_an_unreachable_site_keeps_its_excursion_and_goes_missing(room):
     assert room.periods() == [(at(0), 0)]
     assert [each.sites for each in room.notified("metric-missing")] == [("home",)]
     assert "offline" in room.notified("metric-missing")[0].text
+
+
+async def close_site(room, *, is_shut_down):
+    """Switch the site off outside its hours, which begin at minute 60."""
+    await offline_hub.post(room.writer, signed(site_hours(opened_ago=NOW - at(60))))
+    off = DevicePresence(is_online=False, at=room.clock.now, is_shut_down=is_shut_down)
+    room.writer.state.presence |= {N1.id: off, N2.id: off}
+
+
+@pytest.mark.parametrize("is_shut_down", [False, True])
+async def test_a_closed_site_goes_missing_unless_it_shut_down_in_order(room, is_shut_down):
+    await room.deploy(missing_for=300.0)
+    await room.live(curve(0, 2))
+    await close_site(room, is_shut_down=is_shut_down)
+    await room.wait(74)
+    assert bool(room.notified("metric-missing")) != is_shut_down
+    assert not room.notified("device-gone")
+    await room.wait(90)
+    assert len(room.notified("metric-missing")) == 1
+
+
+async def test_a_sensor_that_died_by_day_keeps_its_alert_while_the_site_is_closed(room):
+    await room.deploy(missing_for=180.0)
+    await room.live(curve(0, 2))
+    await room.wait(12)
+    await close_site(room, is_shut_down=True)
+    await room.wait(50)
+    assert [each.ended_at for each in room.notified("metric-missing")] == [0.0]
 
 
 def test_an_offline_site_does_not_hide_the_dead_sensors_of_another():

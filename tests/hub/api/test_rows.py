@@ -8,7 +8,7 @@ from edge.documents import Deployment, schemas
 from edge.model import Failure, Neighbour, Port, conditions
 from edge.placement import Placement
 from edge.trust import Ledger
-from hub.api import rows
+from hub.api import mesh_rows, rows
 from hub.fleet import devices, neighbours
 from hub.placement.moves import DeploymentsToSchedule, ScheduledRevisions
 from hub.store.state import FleetView
@@ -308,10 +308,10 @@ def test_neighbour_rows_have_the_path_and_are_filtered_by_site() -> None:
     fleet = devices.device_statuses(
         ledger_of(enrolled(N1, N2)), devices.LivenessData(reports=by_name), NOW
     )
-    (row,) = rows.mesh_connectivity_rows(view(statuses=fleet))
+    (row,) = mesh_rows.mesh_connectivity_rows(view(statuses=fleet))
     assert (row.node, row.peer, row.state, row.path) == ("n1", "n2", "alive", "peer")
-    assert rows.mesh_connectivity_rows(view(statuses=fleet), row.site) == (row,)
-    assert rows.mesh_connectivity_rows(view(statuses=fleet), "elsewhere") == ()
+    assert mesh_rows.mesh_connectivity_rows(view(statuses=fleet), row.site) == (row,)
+    assert mesh_rows.mesh_connectivity_rows(view(statuses=fleet), "elsewhere") == ()
 
 
 def test_cost_per_deployment_row_is_independent_of_fleet_size() -> None:

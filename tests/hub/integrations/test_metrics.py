@@ -67,6 +67,7 @@ def test_exports_deployment_and_hub_metrics() -> None:
     assert samples(output) == {
         'tutti_deployment_replicas_expected{deployment="shop"}': 2,
         'tutti_deployment_replicas_healthy{deployment="shop"}': 1,
+        'tutti_deployment_replicas_closed{deployment="shop"}': 0,
         'tutti_deployment_replicas_unplaced{deployment="shop"}': 1,
         'tutti_hub_info{version="1.0"}': 1,
         'tutti_hub_refused_total{reason="report: conflict"}': 2,

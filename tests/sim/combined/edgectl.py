@@ -4,6 +4,7 @@ import importlib
 import io
 import os
 import re
+import shlex
 import socket
 import sys
 import threading
@@ -72,7 +73,7 @@ class Process(threading.Thread):
     def run(self) -> None:
         try:
             self._await_turn()
-            name, *arguments = self.line.split()
+            name, *arguments = shlex.split(self.line)
             module, attribute = main.COMMANDS[name][0].split(":")
             commands = importlib.import_module(f"{main.COMMANDS_PACKAGE}.{module}")
             result = getattr(commands, attribute).main(arguments, name, standalone_mode=False)

@@ -358,10 +358,20 @@ def _deployment_row(
         "workloads": [workload.name for workload in signed.workloads],
         "healthy": row.healthy if row else 0,
         "replicas": row.expected + row.unplaced if row else 0,
+        "closed": row.closed if row else 0,
         "images": sorted({f"{image.reference}:{image.tag}".rstrip(":") for image in images}),
         "stopped": overrides.stopped_workloads(signed, order),
         "verified": True,
     }
+
+
+def _format_health(row: dict[str, Any]) -> str:
+    if row["verified"] and row["stopped"] == row["workloads"]:
+        return "stopped"
+    if row["closed"] and row["closed"] == row["replicas"]:
+        return "closed"
+    closed = f", {row['closed']} closed" if row["closed"] else ""
+    return f"{row['healthy']}/{row['replicas'] - row['closed']}{closed}"
 
 
 def _format_deployments(rows: Iterable[dict[str, Any]], *, is_wide: bool) -> str:
@@ -370,9 +380,7 @@ def _format_deployments(rows: Iterable[dict[str, Any]], *, is_wide: bool) -> str
         (
             row["name"],
             str(row["version"]),
-            "stopped"
-            if row["verified"] and row["stopped"] == row["workloads"]
-            else f"{row['healthy']}/{row['replicas']}",
+            _format_health(row),
             tables.format_time(row["issued_at"]),
             ", ".join(f"{e} (stopped)" if e in row["stopped"] else e for e in row["workloads"])
             if row["verified"]

@@ -9,14 +9,15 @@ from msgspec.structs import replace
 from edge import health
 from edge.api.alerts import RESOLVING_SUFFIX, AlertRow
 from edge.api.deployments import RolloutRow
-from edge.api.nodes import NodeRow, ReplicaRow
+from edge.api.nodes import DOWN_STATES, NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
 from edge.documents import Deployment
 from edge.documents.operator_signed import ALL_SITES, ALL_WORKLOADS
 from edge.health import FleetRows, Kind, Problem, leaders
 from edge.health.addresses import SiteAddress, format_holders, list_addresses
+from edge.health.closed_sites import awaits_opening
 from edge.health.deployments import is_stopped
-from edge.health.devices import DOWN_STATES, INTENDED_STATES
+from edge.health.devices import INTENDED_STATES
 from edge.health.recovery import failover_delay, is_original_lost
 from edge.health.sites import check_reachability
 from edge.model import conditions
@@ -100,6 +101,7 @@ class Overview(Struct, frozen=True, kw_only=True):
     """The deployments that have a replica with the condition ``unverified``."""
     held_sites: tuple[HeldSite, ...] = ()
     stopped_sites: tuple[StoppedSite, ...] = ()
+    closed_sites: tuple[str, ...] = ()
     leaders: tuple[Leadership, ...] = ()
     next_steps: tuple[str, ...] = ()
     """The remedy for each site that cannot write."""
@@ -163,6 +165,7 @@ def summarise(
             for site, stop in stops.items()
             if site != ALL_SITES
         ),
+        closed_sites=tuple(sorted(rows.closed_sites)),
         leaders=tuple(map(read_leadership, leaders.site_groups(rows))),
         next_steps=_next_steps(problems),
     )
@@ -320,9 +323,14 @@ def _deployment(
     stopped = {row.slot for row in replicas if row.wanted and conditions.is_stopped(row)}
     wanted = {row.slot for row in replicas if row.wanted or not row.node} - stopped
     wanted -= {row.slot for row in replicas if conditions.awaits_turn(row)}
+    closed = {e.slot for e in replicas if not e.healthy and awaits_opening(e, rows)} & wanted
+    closed -= {row.slot for row in replicas if row.healthy}
     is_idle = stopped and not (wanted or problems) and ALL_SITES in rows.ledger.stops.get(name, {})
     if is_idle or (signed and is_stopped(signed)):
         return Item(name=name, state="stopped", ok=True)
+    wanted -= closed
+    if closed and not (wanted or problems):
+        return Item(name=name, state="closed", ok=True, detail="its sites are closed")
     healthy = wanted - {row.slot for each in problems for row in each.replicas if row.wanted}
     unready = {row.slot for row in replicas if conditions.find(row, conditions.NOT_READY)} & wanted
     healthy -= unready
@@ -331,6 +339,8 @@ def _deployment(
     detail = format_health(len(healthy - unverified), len(unverified), len(wanted) + unmatched)
     if stopped:
         detail += f", {len(stopped)} stopped"
+    if closed:
+        detail += f", {len(closed)} at closed sites"
     if unready and not problems:  # a standby catches up, or the first leader starts
         detail += f"; not ready: {join_truncated(sorted(unready))}"
         serves = not any(
@@ -340,6 +350,12 @@ def _deployment(
     if not problems:
         return Item(name=name, state="healthy", ok=True, detail=detail)
     detail += f"; {_describe_cause(rows, problems).removeprefix(f'{name}/')}"
+    return _troubled_deployment(rows, name, replicas, healthy, detail)
+
+
+def _troubled_deployment(
+    rows: FleetRows, name: str, replicas: Sequence[ReplicaRow], healthy: set[str], detail: str
+) -> Item:
     if any(row.job is None for row in replicas):
         healthy -= {row.slot for row in replicas if row.state == "done"}  # jobs serve nobody
     if healthy:

@@ -16,14 +16,14 @@ groups:
           summary: "{{ $value }} replicas of {{ $labels.deployment }} cannot be scheduled."
           action: "edgectl describe deployment {{ $labels.deployment }}"
       - alert: TuttiReplicasUnhealthy
-        expr: tutti_deployment_replicas_healthy < tutti_deployment_replicas_expected
+        expr: tutti_deployment_replicas_healthy < tutti_deployment_replicas_expected - tutti_deployment_replicas_closed
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "Only {{ $value }} replicas of {{ $labels.deployment }} are healthy."
           action: "edgectl ps"
       - alert: TuttiNodeGone
-        expr: tutti_node_up == 0
+        expr: tutti_node_up == 0 unless on (node) tutti_node_info{state="closed"}
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -257,11 +257,13 @@ def _replica_note(row: ReplicaRow, *, is_brief: bool) -> str:
     return "; ".join(filter(None, (role, note, data, left, held)))
 
 
-def format_replica_state(row: ReplicaRow) -> str:
+def format_replica_state(row: ReplicaRow) -> str:  # noqa: PLR0911 - a table
     """Return a replica's state; ``healthy`` if it runs and passes its health check.
 
     An idle job is ``failed`` until a run succeeds, even if its last run was in an older revision.
     """
+    if conditions.is_closed(row):
+        return "closed"
     if row.state == "ready" and conditions.is_stopped(row):
         return "stopped"
     job = row.job if row.state == "ready" else None

@@ -41,10 +41,7 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
     replicas = tuple(_unit(r, status.version, failing, is_job=r.workload in jobs) for r in rows)
     replicas = _with_missing_needs(replicas, status, workloads)
     warning = f"warning: the last run of {join_truncated(sorted(failed_runs))} failed"
-    # The hub explains unscheduled replicas; they are not waited for.
-    is_up = all(
-        each.proved for each in replicas if each.node and not (each.missing_need or each.waits_for)
-    )
+    is_up = all(each.proved or each.waits_for for each in awaited_replicas(replicas))
     phase = "done" if is_up and is_decided(status, workloads) else "rolling"
     return RolloutView(
         name=status.name,
@@ -56,6 +53,18 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
         units=replicas,
         switches=status.switches,
     )
+
+
+def awaited_replicas(replicas: Sequence[RolloutReplicaView]) -> list[RolloutReplicaView]:
+    """Return the replicas that must pass for a deploy to succeed.
+
+    The hub explains the unscheduled ones. A closed site updates when it opens, and is awaited only
+    if no other site can test its workload.
+    """
+    scheduled = [each for each in replicas if each.node and not each.missing_need]
+    tested = {workload_of(e.slot) for e in scheduled if e.proved or not e.closed_until}
+    untested = (e for e in replicas if e.closed_until and workload_of(e.slot) not in tested)
+    return [*(each for each in scheduled if not each.closed_until), *untested]
 
 
 def _with_missing_needs(
@@ -113,16 +122,19 @@ def _unit(
     # A stop of an earlier revision may end with this one.
     is_stopped = conditions.is_stopped(row) and row.revision == version
     awaits_window = conditions.delay_code(row) == conditions.WINDOW_HOLD
+    has_run = row.revision == version and conditions.find(row, conditions.CLOSED, "healthy")
     return RolloutReplicaView(
         slot=row.slot,
         node=row.node,
-        site=row.site,
+        site=conditions.find_value(row, conditions.CLOSED, "site") or row.site,
         wave=1,
-        version=row.revision,
+        version=row.running_revision if conditions.is_closed(row) and not has_run else row.revision,
         wanted=row.wanted,
         state=row.state,
         healthy=is_up,
-        proved=is_up or is_stopped,
+        proved=is_up or is_stopped or bool(has_run),
+        online=not conditions.is_closed(row),
+        closed_until=conditions.find_value(row, conditions.CLOSED, "until"),
         unverified=conditions.UNVERIFIED_STOPPED if is_stopped else unverified,
         waits_for=conditions.WINDOW_HOLD if awaits_window else "",
         bad=is_failing or (is_rolled_back and not conditions.is_stopped(row)),

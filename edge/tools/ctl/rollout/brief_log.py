@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from edge.status.rollout_status import ROLLBACK_PHASES, describe_switches
+from edge.status.rollout_status import ROLLBACK_PHASES, describe_closed_wait, describe_switches
 from edge.tools.ctl.hub.rollout_views import RolloutView
 from edge.tools.ctl.rollout import outcome, rollout_text
 
@@ -27,6 +27,8 @@ class BriefLog(Struct):
             lines.append(rollout_text.format_summary(rollout))
             if rollout.phase not in ROLLBACK_PHASES:
                 lines.append(rollout_text.phase_reason(rollout))
+        elif not rollout.strategy:
+            lines.append(describe_closed_wait(rollout))
         lines += rollout_text.blocked_devices_hint(rollout)
         lines += rollout_text.offline_devices_hint(rollout)
         if elapsed >= FIRST_STATUS_AFTER:  # these waits are normal at first

@@ -22,6 +22,7 @@ from edge.model.switches import SWITCHING
 from edge.names import replica_of, workload_of
 from edge.status.rollout_status import (
     ROLLED_BACK_PHASES,
+    describe_closures,
     describe_switches,
     diagnose_blocked_devices,
     format_health,
@@ -183,7 +184,8 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
         healthy = _format_counts(rollout) + after
         if shortfall := _describe_shortfall(rollout):
             return f"warning: {subject} is only partly deployed, {healthy}; {shortfall}"
-        gone = join_truncated(sorted({e.node for e in rollout.units if e.node and not e.online}))
+        offline = (e for e in rollout.units if e.node and not (e.online or e.closed_until))
+        gone = join_truncated(sorted({each.node for each in offline}))
         return f"{subject} deployed, {healthy}" + (f"; offline: {gone}" if gone else "")
     promote = f"`edgectl rollout promote {rollout.name}` switches to it"
     abort = f"`edgectl rollout abort {rollout.name}` removes it"
@@ -196,8 +198,10 @@ def _describe_shortfall(rollout: RolloutView) -> str:
         return f"retry with `{retry_command(rollout.name, rollout.version)}`"
     if missing := describe_missing_needs(rollout.units):
         return missing
-    if offline := join_truncated(_outdated_offline_devices(rollout)):
-        return f"not yet on {offline}"
+    closed = [e for e in rollout.units if e.closed_until and e.version != rollout.version]
+    offline = set(_outdated_offline_devices(rollout)) - {each.node for each in closed}
+    if places := list(filter(None, (join_truncated(sorted(offline)), describe_closures(closed)))):
+        return f"not yet on {' and '.join(places)}"
     unplugged = {e.node for e in rollout.units if e.unverified == UNVERIFIED_HARDWARE}
     if nodes := join_truncated(sorted(unplugged)):
         return f"no hardware on {nodes}"

@@ -40,6 +40,7 @@ WORST_STATE_FIRST = (
     "updating",
     "back",
     "offline",
+    "closed",
     "unscheduled",
     "delayed",
     "waits",
@@ -159,7 +160,8 @@ def offline_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
     if any(each.reconnecting for each in rollout.units if each.wave <= rollout.wave):
         return ("devices are still reconnecting to the hub; waiting for their reports",)
     step = f"`edgectl rollout promote {rollout.name}` continues without them"
-    return (f"all devices that could health-check the revision are offline: {step}",)
+    state = "closed" if all(each.closed_until for each in pending) else "offline"
+    return (f"all devices that could health-check the revision are {state}: {step}",)
 
 
 def format_delays(rollout: RolloutView) -> tuple[str, ...]:
@@ -397,7 +399,7 @@ def _wave(rollout: RolloutView, number: int, *, by_site: bool) -> str:
     if not counts:
         return f"{wave}: empty"
     line = f"{wave}: {verified} verified" if rollout.strategy else f"{verified} healthy"
-    shown = ("failed", "updating", "offline", "unscheduled", "not verified")
+    shown = ("failed", "updating", "offline", "closed", "unscheduled", "not verified")
     return ", ".join((line, *(f"{counts[key]} {key}" for key in shown if counts[key])))
 
 
@@ -408,7 +410,7 @@ def _replica_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
     is_new = unit.version == rollout.version
     is_proved = is_new and (unit.proved if rollout.strategy else unit.healthy)
     if not unit.online and not is_proved:
-        return "offline"
+        return "closed" if unit.closed_until else "offline"
     if unit.waits_for and not is_proved:
         return "delayed" if unit.wanted > unit.version > 0 else "waits"
     if rollout.phase in ROLLBACK_PHASES and rollout.fallback and unit.version != unit.wanted:
@@ -429,6 +431,8 @@ def _describe_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:  # n
             gets = f"; updates to revision {unit.wanted} after reconnecting"
             is_behind = unit.wanted not in {0, unit.version}
             return f"offline at {at}{gets if is_behind else ''}"
+        case "closed":
+            return f"at {at}; closed until {unit.closed_until}"
         case "delayed":
             return f"stays at {at}{why}"
         case "back":

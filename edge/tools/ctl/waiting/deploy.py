@@ -88,6 +88,7 @@ class Update(RevisionStep, kw_only=True):
         if view is None or view.version < self.deployment.version:
             return Progress("running")
         view = self._without_other_switches(view)
+        view = replace(view, reason=rollout_status.describe_closed_wait(view) or view.reason)
         self.view = view
         self._record_starts(view, rows.status)
         match outcome.classify_rollout(view, self.deployment.version):
@@ -102,7 +103,8 @@ class Update(RevisionStep, kw_only=True):
                 notices += _exclusivity_warnings(rows.status)
                 notices += outcome.ignored_rule_warnings(view)
                 notices += _fired_rule_warnings(self.deployment, rows.status)
-                if names := join_truncated(result.waiting):
+                closed = {each.node for each in view.units if each.closed_until}
+                if names := join_truncated(each for each in result.waiting if each not in closed):
                     notices.append(f"  offline devices will update after reconnecting: {names}")
                 notices += (f"  {line}" for line in rollout_text.format_delays(view))
                 notices += _held_site_notices(rows.status)
@@ -199,10 +201,12 @@ class Update(RevisionStep, kw_only=True):
     def awaits_opening(self) -> bool:
         """Return whether the rollout waits for a time of day.
 
-        That is either its update window, or the ``hours`` in which an updated workload runs and so
-        can be tested.
+        That is its update window, the opening of a site, or the ``hours`` in which an updated
+        workload runs and so can be tested.
         """
         view = self.view
+        if view and view.awaited_closed_units:
+            return True
         if view is None or not self.is_staged:
             return False
         timed = {each.name for each in self.deployment.workloads if each.hours}
@@ -331,13 +335,16 @@ class Update(RevisionStep, kw_only=True):
         if self.is_staged:
             pause = f"`edgectl rollout pause {name}` pauses the rollout"
             commands = f"`edgectl rollout watch {name}` resumes watching, {pause}"
-        has_offline = self.view and any(e.node and not e.online for e in self.view.units)
+        units = self.view.units if self.view else ()
+        has_offline = any(e.node and not (e.online or e.closed_until) for e in units)
         return f"it continues: {commands}" + (f"; {OFFLINE_HINT}" if has_offline else "")
 
     @property
     def default_timeout(self) -> float:
         """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
         view = self.view
+        if view and view.awaited_closed_units:
+            return math.inf
         ended = outcome.FINISHED_PHASES | rollout_status.ROLLED_BACK_PHASES
         is_done = view and (view.phase in ended or _awaits_only_operator(view))
         stages = 2 if self.deployment.has_default_rollout else 1  # the first device, then the rest
@@ -429,7 +436,8 @@ class Scheduling(RevisionStep, kw_only=True):
             for each in status.unplaced
             if offline_jobs.awaits_site(self.deployment, each.slot, each.reasons.values())
         ]
-        unplaced = [each for each in status.unplaced if each not in waiting]
+        closed = {row.slot for row in status.replicas if conditions.is_closed(row)}
+        unplaced = [e for e in status.unplaced if e not in waiting and e.slot not in closed]
         if unplaced and not self.allow_unplaced:
             why = join_truncated([e.problem or e.slot for e in unplaced], separator="; ")
             why += f"; fix the cause, then check `edgectl ps {status.name}`"
@@ -551,7 +559,7 @@ class Rotation(RevisionStep, kw_only=True):
         if replicas.pending or awaited:
             is_delayed = any(map(secret_rotation.is_delayed_by_busy, replicas.pending))
             return Progress("running", lines=lines, is_active=is_delayed)
-        offline = join_truncated(map(rotation_status.label, replicas.offline))
+        offline = join_truncated(map(_label_offline, replicas.offline))
         if offline and not confirmed:
             problem = f"cannot confirm the new value: {offline} will get it on reconnecting"
             return Progress("failed", problem, lines, exit_code=ExitCode.TIMED_OUT)
@@ -566,6 +574,11 @@ class Rotation(RevisionStep, kw_only=True):
     def default_timeout(self) -> float:
         users = secret_rotation.rotating_names(self.deployment)
         return self.start_timeout(users) if self.deployment.rollout is None else math.inf
+
+
+def _label_offline(row: ReplicaRow) -> str:
+    until = conditions.find_value(row, conditions.CLOSED, "until")
+    return rotation_status.label(row) + (f" (closed until {until})" if until else "")
 
 
 class Deletion(Operation[Status], kw_only=True):

@@ -74,7 +74,7 @@ class StabilityTracker(Struct, kw_only=True):
                 units.append(self._review(unit, row, workload, failures.get(key), now))
             else:
                 units.append(unit)
-        awaited = (each for each in units if each.node and not each.missing_need)
+        awaited = all_at_once.awaited_replicas(units)
         is_up = all(each.proved or (each.slot, each.node) in finished for each in awaited)
         phase = "done" if is_up and all_at_once.is_decided(status, self.workloads) else "rolling"
         remarks = (view.reason, _clean_exit_warning({rows[key].workload for key in finished}))

@@ -66,7 +66,8 @@ def _describe(device: UpgradeDeviceRow) -> str:
         "not undone": device.is_revert and device.state == UpgradeState.COMMITTED,
         "stuck": device.is_stuck,
         "skipped": device.is_skipped,
-        "offline": not device.is_online,
+        "offline": not (device.is_online or device.closed_until),
+        f"closed until {device.closed_until}": bool(device.closed_until),
     }
     state = ", ".join((device.state, *(name for name, is_set in flags.items() if is_set)))
     return f"{state}: {device.reason}" if device.reason else state

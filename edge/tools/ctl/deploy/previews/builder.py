@@ -4,7 +4,8 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from edge.documents import Deployment, SiteNetwork
+from edge.api.nodes import NodeRow
+from edge.documents import Deployment, SiteNetwork, SiteRecord
 from edge.model import Workload
 from edge.model.switches import BLOCKED
 from edge.names import workload_of
@@ -18,6 +19,7 @@ from edge.tools.ctl.deploy.planning.planner import PlannedRevision
 from edge.tools.ctl.deploy.previews import (
     backup_plan,
     by_site,
+    closed_windows,
     data_warnings,
     impact,
     lan_clients,
@@ -64,11 +66,12 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     unset = targets.describe_missing(sealed.missing)
     plan = replace(
         plan,
-        hopeless=_unschedulable(plan, planned),
+        hopeless=_unschedulable(plan, planned, rows.nodes),
         warnings=(
             *plan.warnings,
             *wave_resolution.failing_target_warnings(deployment, staged_rows),
             *service_renames.lost_name_warnings(planned.running, deployment, plan.changes),
+            *_closed_window_warnings(fleet, planned),
             *leader_rules.architecture_warnings(deployment, planned.scheduling.nodes),
         ),
         voters=planned.failover.voters,
@@ -123,9 +126,25 @@ def _add_switches(
     return switch_plan.skip_gates(plan, {each.site for each in rows if each.code == BLOCKED})
 
 
-def _unschedulable(plan: DeployPlan, planned: PlannedRevision) -> tuple[str, ...]:
-    """Return the workloads that have no device, not even at a held site."""
+def _closed_window_warnings(fleet: Fleet, planned: PlannedRevision) -> Iterable[str]:
+    rollout = planned.deployment.rollout
+    if rollout is None or rollout.window is None:
+        return ()
+    hosts = set(planned.placement.places.values())
+    sites = {each.site for each in planned.scheduling.nodes if each.name in hosts}
+    records = fleet.snapshot.documents("record/").newest(SiteRecord)
+    own = [records[site] for site in sorted(sites & records.keys())]
+    return closed_windows.window_warnings(rollout.window, own, fleet.now())
+
+
+def _unschedulable(
+    plan: DeployPlan, planned: PlannedRevision, nodes: Iterable[NodeRow]
+) -> tuple[str, ...]:
+    """Return the workloads that have no device, not even at a held or closed site."""
     scheduled = set(map(workload_of, planned.scheduling.places))
+    closed = {row.name for row in nodes if row.state == "closed"}
+    waiting = (e for e in planned.placement.unplaced if closed.intersection(e.offline_nodes))
+    scheduled.update(workload_of(each.slot) for each in waiting)
     return tuple(name for name in plan.hopeless if name not in scheduled)
 
 

@@ -25,7 +25,7 @@ class RolloutDevice(NamedTuple):
     workloads: frozenset[str] = frozenset()
     is_online: bool = True
     is_failing: bool = False
-    """Whether the device is outdated, or one of the deployment's replicas is failing on it."""
+    """Whether the device is outdated or lost, or one of the deployment's replicas fails on it."""
     watched_count: int = 0
     """How many of its workloads have a rule in ``fail_on``."""
     site_values: Mapping[str, str] = frozendict()
@@ -81,8 +81,10 @@ class SiteWaveBuilder:
         online = [each for each in devices if each.is_online] or devices
         return tuple(sorted(each.name for each in online[:MAX_NAMES_PER_WAVE]))
 
-    def _rank(self, site: str) -> tuple[int, bool, int, str]:
+    def _rank(self, site: str) -> tuple[int, bool, bool, int, str]:
         devices = self._devices[site]
         working = [each for each in devices if each.is_online and not each.is_failing]
         workloads = {name for each in working for name in each.workloads}
-        return -len(workloads), len(working) < len(devices), lot(self._deployment, site), site
+        is_partial = len(working) < len(devices)
+        is_failing = any(each.is_failing for each in devices)
+        return -len(workloads), is_partial, is_failing, lot(self._deployment, site), site

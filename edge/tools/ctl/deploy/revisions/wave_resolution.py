@@ -69,7 +69,9 @@ def rollout_devices(
 
 def _cannot_test(row: ReplicaRow) -> bool:
     lacks_hardware = conditions.find(row, conditions.HARDWARE) is not None
-    return _is_failing(row) or lacks_hardware or unverified_code(row) == "clock"
+    # A closed site is back at its opening, but nobody knows when an offline one is.
+    is_lost = row.state == "unknown" and not conditions.is_closed(row)
+    return is_lost or _is_failing(row) or lacks_hardware or unverified_code(row) == "clock"
 
 
 def _is_failing(row: ReplicaRow) -> bool:
