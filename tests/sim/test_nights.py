@@ -131,6 +131,17 @@ def test_the_device_that_went_off_first_never_starts_alone(off):
     assert not writers(site.run_for(3 * BOOT_WAIT))
 
 
+@pytest.mark.parametrize("has_hub", [True, False])
+def test_the_source_of_a_handover_can_be_promoted_if_its_target_stays_off(has_hub):
+    """It is switched off before it has seen the target promote, and must not claim the replica."""
+    site = open_site(devices=3, has_hub=has_hub)
+    switch_off(site, ("n3", "n1", "n2"), 20.0)
+    switch_on(site.run_for(NIGHT), ("n1", "n3"), 0.0)
+    assert not writers(site.run_for(BOOT_WAIT + 100))
+    assert sum(each.kind == "takeover" for each in site.trace.lines) == 1
+    assert writers(promote(site, "n1")) == ["n1"]
+
+
 @pytest.mark.parametrize("first", ["n1", "n2"])
 def test_after_a_power_cut_each_device_waits_five_minutes_for_the_other(first):
     site = open_site(has_hub=False)
