@@ -98,7 +98,8 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
     detected = []
     for (kind, subject), group in groups.items():
         first = group[0]
-        if kind == "replica-unhealthy" and first.subject.slot in covered:
+        is_covered = first.subject.slot in covered and first.severity != "uncertain"
+        if kind == "replica-unhealthy" and is_covered:
             continue  # the outage's alert inhibits it
         if first.kind is Kind.REPLICA_FAILING and first.subject.slot in restarting:
             continue

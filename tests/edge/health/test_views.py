@@ -385,6 +385,15 @@ def test_every_view_calls_a_closed_site_closed():
     assert counts.expected == counts.closed == 1
 
 
+@pytest.mark.parametrize("name", ["one of two fails", "backing off", "device dead", "no copy"])
+def test_an_alert_of_the_day_stays_active_while_its_site_is_closed(name):
+    state = STATES[name][0]()
+    by_day = {(each.kind, each.subject) for each in detected(state)}
+    at_night = detected(closed(state))
+    assert by_day <= {(each.kind, each.subject) for each in at_night}
+    assert all(each.only_sustains for each in at_night)
+
+
 def test_an_upgrade_names_the_opening_that_it_waits_for():
     state = closed(upgrade("pending"))
     view = state.view(NOW)

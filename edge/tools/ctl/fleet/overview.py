@@ -101,7 +101,6 @@ class Overview(Struct, frozen=True, kw_only=True):
     """The deployments that have a replica with the condition ``unverified``."""
     held_sites: tuple[HeldSite, ...] = ()
     stopped_sites: tuple[StoppedSite, ...] = ()
-    closed_sites: tuple[str, ...] = ()
     leaders: tuple[Leadership, ...] = ()
     next_steps: tuple[str, ...] = ()
     """The remedy for each site that cannot write."""
@@ -165,7 +164,6 @@ def summarise(
             for site, stop in stops.items()
             if site != ALL_SITES
         ),
-        closed_sites=tuple(sorted(rows.closed_sites)),
         leaders=tuple(map(read_leadership, leaders.site_groups(rows))),
         next_steps=_next_steps(problems),
     )
