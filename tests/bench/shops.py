@@ -98,8 +98,8 @@ erp = "https://erp.example/api"
 CUSTOMER_PLAN = "plan for customers"
 VALUES_PER_CUSTOMER = 20
 CUSTOMER_KEYS = tuple(f"setting-{number}" for number in range(VALUES_PER_CUSTOMER - 1))
-IMPORT_LINES = LINES_MAX + VALUES_PER_CUSTOMER + 10  # sample changes, and a line for each column
-TIMESTAMP_DIGITS = 8  # the only part of a revision whose length may differ
+IMPORT_LINES = VALUES_PER_CUSTOMER + 10  # a line for each column
+REVISION_JITTER_BYTES = 16  # the time and the name of the canary differ in length
 CUSTOMER_MANIFEST = """
 name = "energy"
 
@@ -187,7 +187,7 @@ def _import_targets(meters: dict[int, Meter]) -> Iterator[Target]:
             target = _required(f"{what}, ratio", large / small, counts[-1] / counts[-2], "")
             yield replace(target, is_required=what.endswith("elapsed"))
     sizes = samples("revision", "B")
-    yield _required("revision, growth", max(sizes) - min(sizes), TIMESTAMP_DIGITS, "B")
+    yield _required("revision, growth", max(sizes) - min(sizes), REVISION_JITTER_BYTES, "B")
     yield _required("repeated import, signed", max(samples("repeated import, signed", "")), 0, "")
     lines = max(samples("import, output", "lines"))
     yield _required("import, output", lines, IMPORT_LINES, "lines")
@@ -229,30 +229,30 @@ def _measure_customers(count: int, rounds: int) -> Meter:
 
 
 def _measure_import(count: int) -> Meter:
-    """Import sites that each have a gateway, and deploy to them. Then import as many new ones."""
+    """Create sites from a sheet. Then import as many that have a gateway, and deploy to those."""
     with _enrolled_fleet(count, ("gateway",)) as (meter, _, registry):
-        sheet = _write_sheet(meter, "s")
-        meter.settle()
-        with meter.step("import", "hub", "edgectl"):
-            lines = list(_edgectl("site", "import", sheet))
-        meter.note("import, output", len(lines), "lines")
+        command = ("site", "import", _write_sheet(meter, "new-"))
+        _time_command(meter, "import", *command)
         before = _signed_settings()
-        with meter.step("repeated import", "hub", "edgectl"):
-            list(_edgectl("site", "import", sheet))
+        _time_command(meter, "repeated import", *command)
         meter.note("repeated import, signed", len(_signed_settings() - before), "")
+        _time_command(meter, "join files", *command, "--join-files", f"{meter.site.folder}/join")
+        _time_command(meter, "secrets", "secret", "generate", "energy/password", "--site", "new-*")
+        _time_command(meter, "import for devices", "site", "import", _write_sheet(meter, "s"))
         path = meter.site.folder / "energy.toml"
-        path.write_text(_customer_template(registry))
-        with meter.step("deploy to imported sites", "hub", "edgectl"):
-            list(_edgectl("deploy", str(path), "--yes", "--timeout", f"{TIMEOUT:.0f}s"))
+        # A revision names the sites of each wave but the last, so a share such as 10% would grow.
+        path.write_text(_customer_template(registry).replace('"10%", ', ""))
+        _time_command(meter, "deploy", "deploy", str(path), "--yes", f"--timeout={TIMEOUT:.0f}s")
         with open_fleet() as fleet:
             meter.note("revision", len(fleet.sign(fleet.snapshot.deployments()["energy"])), "B")
-        join_files = ("--join-files", str(meter.site.folder / "join"))
-        sheet = _write_sheet(meter, "new-")
-        with meter.step("import with join files", "hub", "edgectl"):
-            list(_edgectl("site", "import", sheet, *join_files))
-        with meter.step("secrets for sites without devices", "hub", "edgectl"):
-            list(_edgectl("secret", "generate", "energy/password", "--site", "new-*"))
     return meter
+
+
+def _time_command(meter: Meter, what: str, *argv: str) -> None:
+    meter.settle()
+    with meter.step(what, "hub", "edgectl"):
+        lines = list(_edgectl(*argv))
+    meter.note(f"{what}, output", len(lines), "lines")
 
 
 def _signed_settings() -> set[tuple[str, str]]:

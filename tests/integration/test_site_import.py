@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from edge.tools.lab.controller import LabController
-from tests.support import labs
+from tests.support import labs, remote_access
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.long
@@ -84,8 +84,10 @@ def test_devices_join_with_the_files_and_serve_their_own_values(lab: Lab) -> Non
         return {e["name"]: e["site"] for e in lab.rows("get", "nodes") if e["state"] == "ready"}
 
     wait(lambda: ready_sites().items() >= DEVICES.items(), "the new devices")
-    lab.edgectl("node", "approve", *DEVICES)
-    lab.edgectl("deploy", lab.manifest("vet", MANIFEST), "--yes")
+    with remote_access.terminal(lab, "deploy", lab.manifest("vet", MANIFEST), "--yes") as deploy:
+        deploy.hear("[y/N]")  # one answer approves all new devices
+        deploy.type("y\n")
+        assert deploy.code() == 0
     wait(lambda: page(lab, "n2") == "Grüße 7 -7 Europe/Berlin 32", "the values of c-007")
     wait(lambda: page(lab, "n3") == "Grüße 42 -42 Asia/Tokyo 32", "the values of c-042")
 

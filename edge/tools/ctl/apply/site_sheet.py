@@ -15,6 +15,7 @@ from edge.util.text_utils import closest_match, replace_unprintable, to_single_l
 
 SITE_COLUMN = "site"
 SITES_MAX = 10_000
+NAMED_COLUMNS_MAX = 500  # more than one site can have, since sites may have different values
 NO_COLUMN = -1
 TYPO_CUTOFF = 0.85  # matches "timzone" and "adress", but not "mac_address"
 NAME_CHARS_SHOWN = 40
@@ -50,6 +51,8 @@ def read_sheet(content: bytes) -> SiteSheet:
     header, rows = spreadsheet.read_table(content, SITE_COLUMN, SITES_MAX)
     if not rows:
         raise ValueError(f"it has no rows below the header in row {header.number}; add the sites")
+    if len(header.cells) > NAMED_COLUMNS_MAX:
+        raise ValueError(f"it has more than {NAMED_COLUMNS_MAX} columns; delete some")
     site_column = [each.lower() for each in header.cells].index(SITE_COLUMN)
     sheet = SiteSheet(header=header, site_column=site_column)
     for index, title in enumerate(header.cells):

@@ -82,7 +82,9 @@ def import_sites(  # noqa: PLR0913 - one parameter for each option
     sheet = _read_sheet(file)
     with open_fleet(opts.context) as fleet:
         plan = _plan(fleet, file, sheet, clears_empty=clear_empty, is_reset=reset)
-        folder = join_files and site_join_files.inspect_folder(fleet, join_files, sheet.rows)
+        folder = None
+        if join_files:
+            folder = site_join_files.inspect_folder(fleet, join_files, sheet.rows)
         _print_plan(fleet, sheet, plan, folder)
         if not dry_run:
             if plan.documents or (folder and folder.missing):

@@ -87,8 +87,9 @@ def test_a_list_of_names_is_a_sheet():
         (b'site,note\na,"open\nb,x\n', "row 2"),
         (b"site\n" + b"a\n" * (site_sheet.SITES_MAX + 1), "10000"),
         (b"site\na" + b"," * spreadsheet.COLUMNS_MAX, "columns"),
+        (b"site" + b",a" * site_sheet.NAMED_COLUMNS_MAX + b"\na", "columns"),
     ],
-    ids=range(9),
+    ids=range(10),
 )
 def test_an_unreadable_file_is_refused_with_the_cause(content, cause):
     with pytest.raises(ValueError, match=cause):
