@@ -180,7 +180,7 @@ def _download_version(
         local = f"{destination}/." if destination.is_dir() else str(destination)
         live = f"volume/{row.deployment}/{row.version_of}@{version.current_node}:{path}"
         command = shlex.join(("edgectl", "cp", f"./{local}" if local[0] == "-" else local, live))
-        terminal.print_message(f"to put it back: {command}")
+        terminal.print_message(f"to put it back, overwriting what is there: {command}")
 
 
 def _upload(
