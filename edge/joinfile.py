@@ -16,6 +16,7 @@ import tomli
 
 from edge import documents, envelope, names, sealing
 from edge.documents import Voucher
+from edge.encryption import labels
 from edge.errors import ConfigError, WireError
 from edge.util.text_utils import explain_toml_error, pluralise
 
@@ -23,6 +24,8 @@ JOIN_MAX = 64 * 1024  # bytes; the largest voucher, in base64, and the rest
 HUBS_MAX = 16  # as many as a trust document may name
 FLOORS_MAX = 64
 FIELDS = frozenset({"fleet", "root", "hubs", "seed", "voucher", "floors"})
+ENCRYPT_FIELD = "encrypt"
+"""Repeats the token's label. Releases up to 0.6.0 refuse this key, instead of enrolling plain."""
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 STREAM = re.compile(r"[A-Za-z0-9_/:-]{1,256}")
 NEW_ONE = "create a new join file with `edgectl token create`"
@@ -58,6 +61,7 @@ def parse(text: str) -> JoinFile:
         raise _unusable(f"it is damaged ({explain_toml_error(text, error)})") from error
     except RecursionError as error:
         raise _unusable(f"it is damaged ({error})") from error
+    encrypt = table.pop(ENCRYPT_FIELD, False)
     unexpected = sorted(table.keys() ^ FIELDS)
     if unexpected:
         raise _unusable(f"the file has an unknown or missing key ({unexpected[0]!r})")
@@ -70,6 +74,8 @@ def parse(text: str) -> JoinFile:
         floors=_floors(table["floors"]),
     )
     _check(join, voucher(join))
+    if encrypt is not is_encrypted(join):
+        raise _unusable(f"{ENCRYPT_FIELD!r} differs from the join token, which alone decides it")
     return join
 
 
@@ -91,6 +97,7 @@ def render(join: JoinFile) -> str:
         f'seed = "{sealing.to_text(join.seed)}"',
         f"voucher = '{join.voucher.decode()}'",
         f"floors = {{ {floors} }}" if floors else "floors = {}",
+        *([f"{ENCRYPT_FIELD} = true"] if is_encrypted(join) else []),
     )
     text = "\n".join(lines) + "\n"
     parse(text)
@@ -111,6 +118,11 @@ def voucher(join: JoinFile) -> Voucher:
             f"the file carries no voucher (join token) but {sealed.payload_type[:60]!r}"
         )
     return document
+
+
+def is_encrypted(join: JoinFile) -> bool:
+    """Return whether the devices that join with this file must encrypt their data."""
+    return labels.is_encrypted(voucher(join).labels)
 
 
 def _check(join: JoinFile, terms: Voucher) -> None:

@@ -6,8 +6,14 @@ from pathlib import Path
 import click
 
 from edge.api.nodes import VoucherRow
-from edge.documents import Member, Node, Voucher
+from edge.documents import Member
 from edge.tools.ctl.commands.shared import join_file_output, join_tokens, proxy_option
+from edge.tools.ctl.commands.shared.encryption_options import (
+    EncryptionLabels,
+    check_choice,
+    encryption_options,
+    split_labels,
+)
 from edge.tools.ctl.commands.shared.join_tokens import TokenRequest
 from edge.tools.ctl.commands.shared.revocation_advice import (
     fetch_advice_input,
@@ -58,6 +64,7 @@ def token() -> None:
     help="How long the token is valid (default: 24h).",
 )
 @click.option("--approve", is_flag=True, help="Require `edgectl node approve` for new devices.")
+@encryption_options
 @click.option("--hub", "hubs", multiple=True, help="Hub URL that the devices use; repeatable.")
 @click.option("--replaces", type=NAME_PARAM, help="Revoke and replace this device.")
 @yes_option
@@ -88,6 +95,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
     uses: int,
     expires: float,
     approve: bool,
+    encryption: EncryptionLabels,
     hubs: tuple[str, ...],
     replaces: str | None,
     yes: bool,
@@ -106,8 +114,8 @@ def create(  # noqa: PLR0913 - one parameter for each option
     for that package, edge-node must already be installed.
 
     With --replaces, the token admits one new device. That device inherits the name of the replaced
-    device, and by default also its site and labels. `edgectl node replace` also transfers its
-    secrets and its vote.
+    device, and by default also its site, labels and encryption. `edgectl node replace` also
+    transfers its secrets and its vote.
     """
     if (proxy and not as_command) or (no_proxy and not proxy):
         problem = "--no-proxy needs --proxy, and --proxy needs --print-join-command."
@@ -116,21 +124,9 @@ def create(  # noqa: PLR0913 - one parameter for each option
     addresses = tuple(map(normalise_hub_url, hubs))
     with open_fleet(opts.context) as fleet:
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
-        replaced = _revoke_replaced(fleet, replaces, is_yes=yes) if replaces else None
-        if replaced is not None:
-            site = site or replaced.site
-        inherited: Mapping[str, str] = replaced.labels if replaced else {}
-        if (
-            replaces
-            and not site
-            and (former := former_devices.find_former_devices(fleet, replaces))
-        ):
-            site = former[-1].site
-            inherited = former_devices.inherited_labels(former[-1])
-        if site is None:
-            advice = f" {replaces} is already revoked, so repeat its site and labels."
-            raise click.UsageError(f"Missing option '--site'.{advice if replaces else ''}")
-        new_labels = approval.parse_labels(labels) or inherited
+        site, new_labels = _site_and_labels(fleet, site, labels, encryption, replaces)
+        if replaces:
+            _revoke_replaced(fleet, replaces, is_yes=yes)
         request = TokenRequest(
             site=site,
             labels=new_labels,
@@ -151,30 +147,51 @@ def create(  # noqa: PLR0913 - one parameter for each option
         join_file_output.print_join_file(text, voucher.id)
 
 
-def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher | None:
-    """Revoke the device that is being replaced, after confirmation, unless it is revoked already.
+def _site_and_labels(
+    fleet: Fleet,
+    site: str | None,
+    labels: tuple[str, ...],
+    encryption: EncryptionLabels,
+    replaces: str | None,
+) -> tuple[str, dict[str, str]]:
+    """Return a token's site and labels, from the options or else from the replaced device."""
+    inherited: Mapping[str, str] = {}
+    if replaces:
+        document = fleet.ledger.word_on(fleet.ledger.names.get(replaces, ""))
+        if document:
+            site = site or document.site
+            inherited = document.labels
+        elif all((row.name, row.state) != (replaces, "revoked") for row in fleet.snapshot.nodes()):
+            raise node_not_found(replaces)
+        elif former := former_devices.find_former_devices(fleet, replaces):
+            site = site or former[-1].site
+            inherited = former_devices.inherited_labels(former[-1])
+    if site is None:
+        advice = f" {replaces} is already revoked, so repeat its site and labels."
+        raise click.UsageError(f"Missing option '--site'.{advice if replaces else ''}")
+    others, kept = split_labels(inherited)
+    others = approval.parse_labels(labels) or others
+    if encryption is None and kept:
+        encryption = kept
+    check_choice(fleet, encryption, {site})
+    return site, {**others, **(encryption or {})}
 
-    Returns the document that has its site and labels: its approval, or else its join token. Returns
-    None if the device was revoked earlier and neither document is known.
-    """
+
+def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> None:
+    """Revoke the device that is being replaced, after confirmation, unless it is revoked."""
     ledger = fleet.ledger
     device = ledger.names.get(name, "")
-    document = ledger.word_on(device)
-    if document is None:
-        if any((row.name, row.state) == (name, "revoked") for row in fleet.snapshot.nodes()):
-            return None
-        raise node_not_found(name)
-    if not ledger.is_revoked(device):
-        print_data_loss(fleet, {device})
-        if not is_yes:
-            question = f"Revoke {name}? It loses access, and its replicas move away."
-            click.confirm(question, abort=True, err=True)
-        fetch_advice_input(fleet)
-        fleet.submit(build_next_revocation_list(fleet, devices=(device,)))
-        terminal.print_message(f"{name}: revoked")
-        terminal.print_message(f"when the new device has joined, run `edgectl node replace {name}`")
-        print_revocation_advice(fleet, {device})
-    return document
+    if ledger.word_on(device) is None or ledger.is_revoked(device):
+        return
+    print_data_loss(fleet, {device})
+    if not is_yes:
+        question = f"Revoke {name}? It loses access, and its replicas move away."
+        click.confirm(question, abort=True, err=True)
+    fetch_advice_input(fleet)
+    fleet.submit(build_next_revocation_list(fleet, devices=(device,)))
+    terminal.print_message(f"{name}: revoked")
+    terminal.print_message(f"when the new device has joined, run `edgectl node replace {name}`")
+    print_revocation_advice(fleet, {device})
 
 
 @token.command("list")
