@@ -58,6 +58,10 @@ class KeyMissing(ConfigError):  # noqa: N818 - reads as the state it names
     """The private key needed for signing is not on this machine."""
 
 
+class DiskNotPrepared(ConfigError):  # noqa: N818 - reads as the state it names
+    """A new device needs `edge-node prepare-disk`, which cannot run in the daemon's sandbox."""
+
+
 class StoreError(ConfigError):
     """State on disk cannot be read or written."""
 

@@ -33,12 +33,18 @@ from edge.joinfile import JoinFile
 from edge.util import debug_log, text_utils
 from node import settings, status
 from node.device import proxy_store, systemd
-from node.device.device import Device, is_bound_to_fleet, lock_state_folder, open_device_state
+from node.device.device import (
+    Device,
+    has_enrolled,
+    is_bound_to_fleet,
+    lock_state_folder,
+    open_device_state,
+)
 from node.device.store import WIPE_FILE_NAME
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery, spool
 lazy from node import daemon, promote_command, wipe
-lazy from node.boot import bootcount, install
+lazy from node.boot import bootcount, install, prepare_disk
 lazy from node.boot.install import InstallOptions
 lazy from node.boot.join import EnrolmentIO, UnattendedEnrolment
 lazy from node.bundles.import_command import ImportOptions, import_bundle
@@ -116,12 +122,15 @@ def parser() -> argparse.ArgumentParser:
         ("forwarding", _forwarding, "allow or block routing between the physical networks"),
         ("promote", _promote, "start a replicated workload from this device's copy of its data"),
         ("import", _import, "update this site from an offline bundle"),
+        ("prepare-disk", _prepare_disk, "encrypt a new device's disk if its join file asks for it"),
         ("guard", _guard, "run the watchdog that stops replicas with expired leases (for systemd)"),
         ("boot-ok", _boot_ok, "mark this boot as successful once edge-node and Podman are stable"),
     ):
         commands.add_parser(name, help=text).set_defaults(command=function)
     run, events, leave = (commands.choices[name] for name in ("run", "events", "leave"))
     run.add_argument("--join", type=Path, help="join file to enrol with; deleted afterwards")
+    text = "join file that the device will enrol with"
+    commands.choices["prepare-disk"].add_argument("--join", type=Path, required=True, help=text)
     text = "retry enrolment until it succeeds, instead of exiting with an error"
     run.add_argument("--unattended", action="store_true", help=text)
     events.add_argument("-n", type=int, default=50, help="number of events to show (default 50)")
@@ -202,6 +211,14 @@ def _run(options: argparse.Namespace, config: Settings) -> int:
         return code
 
 
+def _prepare_disk(options: argparse.Namespace, config: Settings) -> int:
+    if not has_enrolled(config.state):  # an enrolled device's daemon may hold the lock
+        with lock_state_folder(config.state):
+            for change in prepare_disk.prepare(config, _read_join_file(options.join)):
+                _log(change)
+    return 0
+
+
 def _is_wipe_pending(config: Settings) -> bool:
     if not (config.state / WIPE_FILE_NAME).exists():
         return False
@@ -213,6 +230,8 @@ def _open_enrolled(options: argparse.Namespace, config: Settings) -> Device:
     join = _read_join_file(options.join)
     if join is None and not is_bound_to_fleet(config.state):
         raise _not_joined_error(options.join, config)
+    if join is not None and not has_enrolled(config.state):
+        prepare_disk.check_prepared(config, join)
     device = open_device_state(config, join, os.urandom, time.time)
     device.store.remove_temp_files()
     if not device.is_enrolled:

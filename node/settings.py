@@ -113,6 +113,8 @@ class Settings:
     """
     podman: str = "unix:///run/podman/podman.sock"
     """Podman's API socket. systemd socket activation (`podman.socket`) is supported."""
+    containers: Path = Path("/var/lib/containers")
+    """The folder with Podman's store, which an encrypted device encrypts as a whole."""
     hooks: Path = Path(oci_hook.HOOKS_DIR)
     """The folder of Podman's OCI hooks, which run before a container starts."""
     name: str = ""
@@ -203,7 +205,7 @@ def load(file: Path | None, environ: Mapping[str, str], flags: Mapping[str, obje
 
 
 def _parse_setting(key: str, value: object, source: str) -> object:
-    if key in {"state", "run", "hooks", "proxy_file"}:
+    if key in {"state", "run", "containers", "hooks", "proxy_file"}:
         return Path(str(value))
     if key in {"telemetry_every", "resync_every"}:
         return _parse_amount(key, value, source, "seconds")

@@ -161,9 +161,14 @@ def check_state_format_version(folder: Path, supported: int, program: str) -> No
 
     A release that changes the format first writes the new number to the folder.
     """
+    if (stored := read_state_format_version(folder)) > supported:
+        raise newer_state_format_error(folder, str(stored), supported, program)
+
+
+def read_state_format_version(folder: Path) -> int:
+    """Return a state folder's format version, which is 1 if the file is missing or damaged."""
     stored = (read(folder / FORMAT_FILE, at_most=FORMAT_MAX) or b"").strip()
-    if stored.isdigit() and int(stored) > supported:
-        raise newer_state_format_error(folder, stored.decode(), supported, program)
+    return int(stored) if stored.isdigit() else 1
 
 
 def newer_state_format_error(

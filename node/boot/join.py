@@ -1,9 +1,9 @@
 """Unattended enrolment: on an image's first boot, retry until the device has joined.
 
-Errors do not end the program. They are shown on the console (through a status file in the run
-directory) and the attempt is repeated, since a join file may be added to the configuration
-partition, the hub may come back, or a join token may be approved. Damaged state is moved aside,
-never deleted.
+Errors do not end the program, except `DiskNotPrepared`. They are shown on the console (through a
+status file in the run directory) and the attempt is repeated, since a join file may be added to the
+configuration partition, the hub may come back, or a join token may be approved. Damaged state is
+moved aside, never deleted.
 """
 
 import json
@@ -14,14 +14,24 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge.errors import ConfigError, Damaged, EdgeError, RequestError, StoreError, TemporaryError
+from edge.errors import (
+    ConfigError,
+    Damaged,
+    DiskNotPrepared,
+    EdgeError,
+    RequestError,
+    StoreError,
+    TemporaryError,
+)
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX
 from edge.util import files, text_utils
 from node.device import proxy_store, systemd
-from node.device.device import Device, open_device_state
+from node.device.device import Device, has_enrolled, open_device_state
+from node.encryption import folders
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery
+lazy from node.boot import prepare_disk
 
 ENROLMENT_STATUS_FILE = "enrolment.json"
 """Enrolment status for the console, with keys state, text, name, device, fleet, hub."""
@@ -76,6 +86,8 @@ class UnattendedEnrolment:
             except EdgeError as error:
                 self._report(_console_state(error), str(error))
                 self._wait()
+                if isinstance(error, DiskNotPrepared):
+                    raise
             else:
                 self._discard_join_file(device)
                 return device
@@ -90,6 +102,8 @@ class UnattendedEnrolment:
         if join is None:
             missing = "cannot join a fleet: no join file on the card (TUTTI) or the boot disk"
             raise ConfigError(missing)
+        if not has_enrolled(self.settings.state):
+            prepare_disk.check_prepared(self.settings, join)
         device = open_device_state(self.settings, join, os.urandom, self.deps.clock)
         device.store.remove_temp_files()
         self._enrol(device, join)
@@ -104,6 +118,9 @@ class UnattendedEnrolment:
 
     def _enrolled_device(self) -> Device | None:
         """Return the device if it is already enrolled, or else None."""
+        state = self.settings.state
+        if folders.is_encrypted(state) and not has_enrolled(state):
+            return None  # a half-prepared disk must get no keys, and is not damaged
         try:
             device = open_device_state(self.settings, None, os.urandom, self.deps.clock)
         except StoreError:

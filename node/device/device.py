@@ -22,14 +22,16 @@ from edge.web.proxy_setting import ProxySetting
 from node.device import identity, pinned_secrets
 from node.device.identity import Identity, RandomBytes
 from node.device.store import StateStore
+from node.encryption import folders
 from node.settings import Settings
+lazy from node.encryption import disk_key
 
 TRUST_ANCHOR_FILE = "anchor"
 MAX_TRUST_ANCHOR_BYTES = 1024  # bytes: a fleet's name and a fingerprint
 CERTIFICATE_FILE = "certificate.pem"
 KEYS_FILE = "keys.json"
-STATE_FORMAT_VERSION = 1
-"""The format version of the state folder (`edge.util.files.check_state_format_version`).
+STATE_FORMAT_VERSION = folders.ENCRYPTED_FORMAT
+"""The newest format of the state folder that this release reads. A plain device has format 1.
 
 Never write a higher number while an upgrade can be rolled back: the old release would refuse it.
 """
@@ -46,6 +48,9 @@ class Device(Struct, kw_only=True):
     """Returns seconds since the epoch; an unset clock may report 1970."""
     proxy: ProxySetting | None = None
     """The HTTP proxy in use. In the daemon, only `HubConnection` changes it."""
+    is_encrypted: bool = False
+    is_locked: bool = False
+    """Whether an encrypted device lacked its key at the start. This lasts for the whole run."""
 
     @property
     def name(self) -> str:
@@ -149,11 +154,23 @@ def open_device_state(
     if not fleet:
         problem = f"cannot open {folder}: this device has not joined a fleet yet"
         raise ConfigError(f"{problem}; run `edge-node run --join FILE` once")
-    keys = identity.load(folder / KEYS_FILE) or identity.create(folder / KEYS_FILE, random)
+    is_encrypted = folders.is_encrypted(folder)
+    is_locked = is_encrypted and not disk_key.is_unlocked(settings)
+    keys = identity.load(folder / KEYS_FILE, is_locked=is_locked)
+    if keys is None and is_locked:
+        raise Damaged(f"cannot use {folder}: {KEYS_FILE} is missing; restore it, or enrol again")
+    keys = keys or identity.create(folder / KEYS_FILE, random)
     ledger = Ledger(fleet=fleet, anchor=root, me=keys.device)
     store = StateStore(folder)
     store.load(ledger)
-    return Device(identity=keys, store=store, ledger=ledger, clock=clock)
+    return Device(
+        identity=keys,
+        store=store,
+        ledger=ledger,
+        clock=clock,
+        is_encrypted=is_encrypted,
+        is_locked=is_locked,
+    )
 
 
 def is_bound_to_fleet(folder: Path) -> bool:

@@ -2,6 +2,9 @@
 
 They are generated once from kernel randomness and written to disk before first use, so
 that an interrupted enrolment resumes with the same identity.
+
+An encrypted device keeps the ``seal`` and ``wireguard`` seeds in its encrypted folder. With them, a
+thief could open the device's secrets, and use its tunnels.
 """
 
 from collections.abc import Callable
@@ -12,11 +15,12 @@ from msgspec import Struct
 
 from edge import sealing
 from edge.documents import DeviceKeys
-from edge.errors import Damaged, StoreError
+from edge.errors import Damaged, StoreError, TrustError
 from edge.names import DeviceId
 from edge.trust.device_rules import device_id
 from edge.util import decoding
 from node.device import checksum
+from node.encryption import folders
 
 MAX_KEYS_FILE_BYTES = 4096  # bytes; the file is about 400
 type RandomBytes = Callable[[int], bytes]
@@ -30,12 +34,36 @@ class _Seeds(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     tls: str
 
 
+class _PlainSeeds(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """What an encrypted device needs while it is locked."""
+
+    sign: str
+    mesh: str
+    tls: str
+    public: DeviceKeys
+
+
+class _EncryptedSeeds(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    seal: str
+    wireguard: str
+
+
+class _LockedKey(sealing.OpeningKey):
+    """The ``seal`` key of a locked device, of which only the public half is known."""
+
+    def __init__(self, public: str) -> None:
+        self.public = public
+
+    def open(self, box: bytes) -> bytes:  # noqa: ARG002
+        raise TrustError("locked", "cannot decrypt anything: this device is locked")
+
+
 class Identity(Struct, frozen=True, kw_only=True):
     """The device's private keys, and their public halves.
 
     ``sign`` signs reports, ``seal`` decrypts secrets, ``mesh`` (X25519) encrypts datagrams to
     neighbours, and ``wireguard`` is for tunnels. ``tls`` is the 32-byte seed of the Ed25519 TLS
-    key.
+    key. On a locked device, ``seal`` opens nothing and ``wireguard`` is empty.
     """
 
     sign: sealing.SigningKey
@@ -51,7 +79,7 @@ class Identity(Struct, frozen=True, kw_only=True):
         return device_id(self.public.sign)
 
 
-def load(path: Path) -> Identity | None:
+def load(path: Path, *, is_locked: bool = False) -> Identity | None:
     """Load the device's identity; return None if it has none yet.
 
     Raises `Damaged` if the file is corrupt: new keys would make it a different device,
@@ -62,7 +90,10 @@ def load(path: Path) -> Identity | None:
         content = checksum.read_and_verify(path, at_most=MAX_KEYS_FILE_BYTES)
         if content is None:
             return None
-        return _identity(msgspec.json.decode(content, type=_Seeds))
+        if not folders.is_encrypted(path.parent):
+            return _identity(msgspec.json.decode(content, type=_Seeds))
+        plain = msgspec.json.decode(content, type=_PlainSeeds)
+        return _locked_identity(plain) if is_locked else _unlocked_identity(plain, path)
     except (StoreError, ValueError, *decoding.DECODE_ERRORS) as error:
         if isinstance(error.__cause__, OSError):
             raise
@@ -75,8 +106,43 @@ def create(path: Path, random: RandomBytes) -> Identity:
     """Generate a new identity, write it to disk and return it."""
     names = _Seeds.__struct_fields__
     seeds = _Seeds(**{name: sealing.to_text(random(sealing.SEED_BYTES)) for name in names})
-    checksum.write(path, msgspec.json.encode(seeds))
-    return _identity(seeds)
+    identity = _identity(seeds)
+    if not folders.is_encrypted(path.parent):
+        checksum.write(path, msgspec.json.encode(seeds))
+        return identity
+    encrypted = _EncryptedSeeds(seal=seeds.seal, wireguard=seeds.wireguard)
+    checksum.write(_encrypted_path(path), msgspec.json.encode(encrypted))
+    plain = _PlainSeeds(sign=seeds.sign, mesh=seeds.mesh, tls=seeds.tls, public=identity.public)
+    checksum.write(path, msgspec.json.encode(plain))
+    return identity
+
+
+def _encrypted_path(path: Path) -> Path:
+    return path.parent / folders.ENCRYPTED_FOLDER / path.name
+
+
+def _locked_identity(plain: _PlainSeeds) -> Identity:
+    return Identity(
+        sign=sealing.SigningKey(sealing.from_text(plain.sign)),
+        seal=_LockedKey(plain.public.seal),
+        public=plain.public,
+        tls=sealing.from_text(plain.tls),
+        mesh=sealing.from_text(plain.mesh),
+    )
+
+
+def _unlocked_identity(plain: _PlainSeeds, path: Path) -> Identity:
+    content = checksum.read_and_verify(_encrypted_path(path), at_most=MAX_KEYS_FILE_BYTES)
+    rest = msgspec.json.decode(content or b"", type=_EncryptedSeeds)
+    return _identity(
+        _Seeds(
+            sign=plain.sign,
+            seal=rest.seal,
+            mesh=plain.mesh,
+            wireguard=rest.wireguard,
+            tls=plain.tls,
+        )
+    )
 
 
 def _identity(seeds: _Seeds) -> Identity:

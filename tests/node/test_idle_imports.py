@@ -13,6 +13,7 @@ OPTIONAL_PACKAGES = (
     "node.busy",
     "node.desired.site_needs",
     "node.diagnosis",
+    "node.encryption.",
     "node.failover.leaders",
     "node.failover.readiness",
     "node.leader",
@@ -35,6 +36,7 @@ def test_idle_daemon_imports_no_unused_service_or_archive_library() -> None:
     assert not loaded & {"edge.placement.assignment", "mimetypes", "msgspec.inspect"}
     assert {name for name in loaded if name.startswith(OPTIONAL_PACKAGES)} == {
         "node.bundles.context",
+        "node.encryption.folders",
         "node.replication.triggers",
         "node.upgrade.boot_counter",
         "node.upgrade.exchange",

@@ -25,12 +25,15 @@ def run(*argv: str | Path) -> None:
 class LoopDisk:
     """An ext4 file system on a sparse file."""
 
-    def __init__(self, path: Path, mebibytes: int, options: str = "defaults") -> None:
+    def __init__(
+        self, path: Path, mebibytes: int, options: str = "defaults", features: str = ""
+    ) -> None:
         self.path, self._options = path, f"loop,noatime,{options}"
         self._image, self._saved = path.with_suffix(".img"), path.with_suffix(".saved")
         path.mkdir()
         eager = "lazy_itable_init=0,lazy_journal_init=0"  # otherwise the kernel writes later
-        run("mke2fs", "-qt", "ext4", "-b", "4096", "-E", eager, self._image, f"{mebibytes}M")
+        layout = ("-b", "4096", "-E", eager, *(("-O", features) if features else ()))
+        run("mke2fs", "-qt", "ext4", *layout, self._image, f"{mebibytes}M")
         self._mount()
 
     def close(self) -> None:
@@ -60,6 +63,15 @@ class LoopDisk:
         run("umount", self.path)
         self._saved.replace(self._image)
         self._mount()
+
+    def reboot(self) -> None:
+        """Mount the disk again, which makes the kernel forget its keys."""
+        run("umount", self.path)
+        self._mount()
+
+    def read_raw(self) -> bytes:
+        run("sync", "--file-system", self.path)
+        return self._image.read_bytes()
 
     def _mount(self) -> None:
         run("mount", "-o", self._options, self._image, self.path)

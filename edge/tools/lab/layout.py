@@ -176,6 +176,8 @@ class LabLayout:
     profile: str | None = None
     proxied_site: str | None = None
     """The site whose only way out is the HTTP proxy on the machine ``proxy``."""
+    is_encrypted: bool = False
+    """Whether the join tokens that the lab creates ask for encryption."""
 
     @property
     def folder(self) -> Path:

@@ -11,6 +11,7 @@ To be independent and to recover from a power loss, each machine has:
 * cgroupfs and log files, because a lab has no systemd or journald.
 """
 
+import errno
 import json
 import os
 import shlex
@@ -58,13 +59,21 @@ def write_config(lab: LabLayout, machine: LabMachine) -> None:
     policy = folder / ".config" / "containers" / "policy.json"
     files.write(policy, json.dumps(ACCEPT_ANY_IMAGE_POLICY).encode())
     files.write(hooks_dir(machine) / oci_hook.HOOK_FILE_NAME, oci_hook.render_hook_json().encode())
-    # Pulls need this folder (`image_copy_tmp_dir`), and Podman 4.4 and later do not create it.
-    (machine.podman_storage_dir / "tmp").mkdir(parents=True, exist_ok=True)
+    create_pull_folder(machine)
     if program := os.environ.get(PODMAN_ENV_VAR):
         script = OVERRIDE_SCRIPT.format(program=shlex.quote(program))
         files.write(_override_dir(machine) / "podman", script.encode(), mode=SCRIPT_FILE_MODE)
         if not (link := policy.with_name(REGISTRIES_CONF)).is_symlink():
             link.symlink_to(folder / REGISTRIES_CONF)
+
+
+def create_pull_folder(machine: LabMachine) -> None:
+    """Create the folder for `image_copy_tmp_dir`, which Podman 4.4 and later do not create."""
+    try:
+        (machine.podman_storage_dir / "tmp").mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        if error.errno != errno.ENOKEY:  # a locked store has it already
+            raise
 
 
 def hooks_dir(machine: LabMachine) -> Path:

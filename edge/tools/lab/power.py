@@ -2,9 +2,9 @@
 
 A power loss removes, in this order: the link (first, so that no peer gets a connection
 reset), all processes in the machine's namespace and containers, its containers'
-namespaces, all its mounts, its tmpfs (``run``), its cgroups and its own namespace. The
-disk (``folder``) is kept, including the page cache. Losing data that was not fsynced is
-tested elsewhere, on a copied file system image.
+namespaces, all its mounts, its tmpfs (``run``), its cgroups, its own namespace and
+its disk key. The disk (``folder``) is kept, including the page cache. Losing data that was
+not fsynced is tested elsewhere, on a copied file system image.
 
 `power_off` can be repeated after a crash at any point, as it checks what exists.
 """
@@ -57,6 +57,7 @@ def power_off(lab: LabLayout, machine: LabMachine) -> None:
             inside = processes.match_network_namespace(network)
             processes.kill_matching_processes(lambda pid: enters(pid) or inside(pid))
     _remove_cgroups(cgroups.existing_cgroups(machine))
+    disk.remove_keys(machine)
 
 
 def erase_disk(machine: LabMachine) -> None:

@@ -37,6 +37,7 @@ class LabRecord(
     clients: tuple[tuple[str, str], ...] = ()
     profile: str | None = None
     proxied_site: str | None = None
+    is_encrypted: bool = False
 
 
 LAB_FILE_FORMAT_VERSION = 1
@@ -53,6 +54,7 @@ def save_lab(lab: LabLayout) -> None:
         clients=tuple((client.name, client.site) for client in lab.client_specs),
         profile=lab.profile,
         proxied_site=lab.proxied_site,
+        is_encrypted=lab.is_encrypted,
     )
     files.write(lab.definition_file, msgspec.json.encode(record))
 
@@ -177,7 +179,11 @@ def _decode(content: bytes, name: str, home: Path) -> LabLayout:
         raise StoreError("lab.json names an unknown profile")
     lab = layout.build_lab_layout(name, record.subnet, nodes, home, record.servers)
     return replace(
-        lab, client_specs=clients, profile=record.profile, proxied_site=record.proxied_site
+        lab,
+        client_specs=clients,
+        profile=record.profile,
+        proxied_site=record.proxied_site,
+        is_encrypted=record.is_encrypted,
     )
 
 

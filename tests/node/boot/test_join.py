@@ -251,10 +251,10 @@ def test_shortens_a_long_name_to_fit_the_number(harness):
 
 
 def test_does_not_quarantine_the_state_of_a_newer_release(harness):
-    (harness.settings.state / files.FORMAT_FILE).write_text("2")
+    (harness.settings.state / files.FORMAT_FILE).write_text("3")
     harness.join = JOIN
     with pytest.raises(StopRetrying):
         harness.run()
     assert harness.status["state"] == "failed"
-    assert "it has format 2" in harness.status["text"]
+    assert "it has format 3" in harness.status["text"]
     assert [each.name for each in harness.settings.state.iterdir()] == [files.FORMAT_FILE]

@@ -75,6 +75,9 @@ def lab() -> None:
     metavar="SITE",
     help="Put this site behind an HTTP proxy (Squid), and block its other ways out.",
 )
+@click.option(
+    "--encrypt", is_flag=True, help="Encrypt the devices' disks; this implies --profile disk."
+)
 @click.option("--no-dashboard", is_flag=True, help="Do not start the dashboard.")
 @NO_APPROVE_OPTION
 @global_options
@@ -90,6 +93,7 @@ def up(  # noqa: PLR0913 - one parameter for each option
     broker: str | None,
     profile: str | None,
     proxied_site: str | None,
+    encrypt: bool,
     no_dashboard: bool,
     no_approve: bool,
 ) -> None:
@@ -114,7 +118,10 @@ def up(  # noqa: PLR0913 - one parameter for each option
         planned = replace(planned, client_specs=existing.client_specs)
         profile = profile or existing.profile
         proxied_site = proxied_site or existing.proxied_site
-    planned = replace(planned, profile=profile)
+        encrypt = encrypt or existing.is_encrypted
+    if encrypt:
+        profile = profile or layout.DISK_PROFILE
+    planned = replace(planned, profile=profile, is_encrypted=encrypt)
     if proxied_site:
         planned = layout.put_behind_proxy(planned, proxied_site)
     check_context_name_free(planned)
@@ -153,15 +160,24 @@ def status(opts: GlobalOptions, name: str | None) -> None:
     "--site", help="The machine's site; a device may start a new one (default: the only site)."
 )
 @click.option("--client", is_flag=True, help="Add a machine that is not part of the fleet.")
+@click.option(
+    "--join",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="Enrol with this file from `edgectl token create`, at its site.",
+)
 @NO_APPROVE_OPTION
-def add(*, name: str | None, site: str | None, client: bool, no_approve: bool) -> None:
+def add(
+    *, name: str | None, site: str | None, client: bool, join: Path | None, no_approve: bool
+) -> None:
     """Add a device or a client to a lab, and print its name.
 
     A device enrols and is approved before the command ends. A client (c1, c2, ...) is on the
     devices' LAN, like a till or a sensor: use `lab exec` to run programs on it, and `lab partition`
     to separate sites.
     """
-    machine = _fleet(name).add(site, is_client=client, should_approve=not no_approve)
+    if join and (site or client):
+        raise click.UsageError("--join cannot be combined with --site or --client")
+    machine = _fleet(name).add(site, is_client=client, should_approve=not no_approve, join=join)
     _log(f"{machine.name} is at site {machine.site}, with the address {machine.address}")
     click.echo(machine.name)
 

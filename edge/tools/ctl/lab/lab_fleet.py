@@ -45,6 +45,7 @@ from edge.tools.lab.servers.squid import ProxyFault
 from edge.util import debug_log, files
 from node.device import identity, proxy_store
 from node.device.device import CERTIFICATE_FILE, KEYS_FILE
+from node.encryption import folders
 from node.settings import UplinkType
 lazy from edge.tools.lab.servers import ejabberd
 lazy from hub.keys import identity as hub_identity
@@ -61,6 +62,7 @@ EXECUTABLE_MODE = 0o755
 NODE_UNIT_ENVIRONMENT = {"MALLOC_ARENA_MAX": "1", "PYTHONNODEBUGRANGES": "1"}
 """The variables with which `edge-node.service` reduces the daemon's memory."""
 UPLINK_ENV_VAR = "EDGE_NODE_UPLINK"
+CONTAINERS_ENV_VAR = "EDGE_NODE_CONTAINERS"
 DATABASE_PROGRAM = "postgres"
 BROKER_PROGRAM = "ejabberd"
 JOIN_TOKEN_LIFETIME = "24h"  # noqa: S105 - not a secret
@@ -83,6 +85,7 @@ NODE_SCRIPT = """#!/bin/sh
 verb=$1
 shift
 export PYTHONPATH={root} EDGE_NODE_PROXY_FILE={proxy_file}
+[ ! -e {state}/format ] || export EDGE_NODE_CONTAINERS={containers}
 exec {command} "$verb" --state {state} --run {run} "$@"
 """
 HUB_SCRIPT = """#!/bin/sh
@@ -171,10 +174,11 @@ class LabFleet:
         program = self.machine_daemon_name(name)
         if not program or self.substrate.pid_of(name, program) is not None:
             return
-        argv, environment = self.daemon_command_and_env(name)
         if program == NODE_PROGRAM:
             self._copy_join_file(self.lab.machine(name))
             self._write_proxy_file(self.lab.machine(name))
+            _prepare_disk(self.lab.machine(name))
+        argv, environment = self.daemon_command_and_env(name)
         self._log(f"{name}: {program} run")
         self.substrate.start(name, program, argv, environment)
         if name == DATABASE_MACHINE_NAME:
@@ -274,14 +278,30 @@ class LabFleet:
         programs.run_command(*stop_containers, within=SHUTDOWN_TIMEOUT)
         self.substrate.kill(name)
 
-    def add(self, site: str | None, *, is_client: bool, should_approve: bool = True) -> LabMachine:
-        """Add a client, or add a device and wait until it has enrolled."""
+    def add(
+        self,
+        site: str | None,
+        *,
+        is_client: bool,
+        should_approve: bool = True,
+        join: Path | None = None,
+    ) -> LabMachine:
+        """Add a client, or add a device and wait until it has enrolled.
+
+        ``join`` is a join file to use instead of the lab's own.
+        """
+        token = self._read_join_file(join) if join else ""
+        if token:
+            site = joinfile.voucher(joinfile.parse(token)).site
         planned, name = layout.add_machine(self.lab, site, is_client=is_client)
         site = planned.machine(name).site
-        if not is_client:  # first, so that nothing changes if the hub is away
+        if not (is_client or token):  # first, so that nothing changes if the hub is away
             self._create_site_token(site, devices=1)
         name = self.substrate.add(site, is_client=is_client)
-        self.boot(name)
+        self._write_scripts(self.substrate.boot(name))
+        if token:
+            files.write(_join_file(self.lab.machine(name)), token.encode())
+        self.start(name)
         if not is_client:
             self.wait_ready(name)
             if should_approve:
@@ -302,18 +322,18 @@ class LabFleet:
         machine = self.lab.machine(name)
         if not machine.has_podman:
             raise LabError(f"cannot wipe {name}: only devices can be wiped")
-        token = _read_replacement_token(join, name) if join else ""
+        token = self._read_join_file(join, replaces=name) if join else ""
         rows = self._node_rows()  # first, so that nothing changes if the hub is away
         self.substrate.kill(name)
         is_enrolled = any(row["name"] == name for row in rows)
-        purpose = ("--replaces", name, "--yes") if is_enrolled else ("--site", machine.site)
+        purpose = ("--replaces", name, "--yes") if is_enrolled else self._site_options(machine.site)
         token = token or self._edgectl("token", "create", *purpose)
         self.substrate.wipe(name)
         files.write(_join_file(machine), token.encode())
         self.boot(name)
         self.faults.heal(name, NODE_PROGRAM)
         self.wait_ready(name, states=("ready", "pending"))
-        keys = identity.load(machine.state / KEYS_FILE)
+        keys = identity.load(machine.state / KEYS_FILE, is_locked=True)  # only the ID is needed
         if keys is None:
             raise LabError(
                 f"cannot enrol {name}: see {self.substrate.log_path(name, NODE_PROGRAM)}"
@@ -451,9 +471,29 @@ class LabFleet:
             self._create_site_token(site, devices=sum(node.site == site for node in self.lab.nodes))
 
     def _create_site_token(self, site: str, *, devices: int) -> None:
-        arguments = ("token", "create", "--site", site, "--expires", JOIN_TOKEN_LIFETIME)
+        arguments = ("token", "create", *self._site_options(site), "--expires", JOIN_TOKEN_LIFETIME)
         token = self._edgectl(*arguments, "--uses", str(devices + EXTRA_JOIN_TOKEN_USES))
         files.write(self._token(site), token.encode())
+
+    def _site_options(self, site: str) -> tuple[str, ...]:
+        """Return the options of `token create` for a new device at a site."""
+        return ("--site", site, *(("--encrypt",) if self.lab.is_encrypted else ()))
+
+    def _read_join_file(self, path: Path, replaces: str = "") -> str:
+        """Return the text of a join file, after checking that the lab can use it."""
+        text = (files.read(path, at_most=joinfile.JOIN_MAX) or b"").decode(errors="replace")
+        join = joinfile.parse(text)
+        if (replaced := joinfile.voucher(join).replaces) and not replaces:
+            advice = f"run `edgectl lab wipe {replaced} --join {path}`"
+            raise LabError(f"cannot add a device: {path} replaces {replaced}; {advice}")
+        if replaced != replaces:
+            problem = f"cannot wipe {replaces}: {path} is no join file for its replacement"
+            advice = f"write one with `edgectl node replace {replaces} --file FILE`"
+            raise LabError(f"{problem}; {advice}")
+        if joinfile.is_encrypted(join) and not self.lab.profile:
+            problem = "cannot encrypt a device that shares this machine's disk"
+            raise LabError(f"{problem}; create the lab with `edgectl lab up --profile disk`")
+        return text
 
     def _wait(self, name: str, port: int) -> None:
         """Wait until a server listens; raise `LabError` if it does not."""
@@ -512,6 +552,7 @@ class LabFleet:
                 state=node.state,
                 run=_run_folder(node),
                 proxy_file=_proxy_file(node),
+                containers=node.podman_storage_dir,
             )
             self._write(node, NODE_PROGRAM, script)
 
@@ -541,6 +582,8 @@ class LabFleet:
 
     def _node_environment(self, machine: LabMachine) -> dict[str, str]:
         environment = NODE_UNIT_ENVIRONMENT | {"EDGE_NODE_PROXY_FILE": str(_proxy_file(machine))}
+        if folders.is_encrypted(machine.state):
+            environment[CONTAINERS_ENV_VAR] = str(machine.podman_storage_dir)
         if self._uplink_file.exists():
             environment[UPLINK_ENV_VAR] = self._uplink_file.read_text()
         return environment
@@ -605,12 +648,17 @@ def _proxy_file(machine: LabMachine) -> Path:
     return machine.podman_config_dir / proxyfile.FILE_NAME
 
 
-def _read_replacement_token(path: Path, name: str) -> str:
-    text = (files.read(path, at_most=joinfile.JOIN_MAX) or b"").decode(errors="replace")
-    if joinfile.voucher(joinfile.parse(text)).replaces != name:
-        advice = f"write one with `edgectl node replace {name} --file FILE`"
-        raise LabError(f"cannot wipe {name}: {path} is no join file for its replacement; {advice}")
-    return text
+def _prepare_disk(machine: LabMachine) -> None:
+    """Run the step that precedes a new device's daemon. It never touches this machine's disk."""
+    path = _join_file(machine)
+    if not machine.has_disk_image or _is_enrolled(machine) or not path.exists():
+        return
+    join = joinfile.parse(path.read_text())
+    if joinfile.is_encrypted(join) or folders.is_encrypted(machine.state):
+        variable = f"{CONTAINERS_ENV_VAR}={machine.podman_storage_dir}"
+        script = str(machine.podman_config_dir / "bin" / NODE_PROGRAM)
+        programs.run_command("env", variable, script, "prepare-disk", "--join", str(path))
+        podman.create_pull_folder(machine)
 
 
 def check_context_name_free(lab: LabLayout) -> None:

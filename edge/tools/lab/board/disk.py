@@ -1,7 +1,7 @@
 """A device's own disk: a sparse ext4 image on a loop device, which can be throttled or fail.
 
-It is mounted on the machine's folder, and stays mounted while the machine has no power. The kernel
-frees the loop device when the disk is unmounted.
+It is mounted on the machine's folder, and stays mounted while the machine has no power, but
+without its keys. The kernel frees the loop device when the disk is unmounted.
 """
 
 import os
@@ -13,6 +13,7 @@ from edge.errors import LabError
 from edge.tools.lab import programs
 from edge.tools.lab.board import limits
 from edge.tools.lab.layout import LabMachine
+from node.encryption import folders, fscrypt
 
 SECTOR_BYTES = 512
 WRITTEN_SECTORS_FIELD = 6  # in a block device's `stat` file
@@ -71,6 +72,18 @@ def thaw(machine: LabMachine) -> None:
     if is_mounted(machine):
         with suppress(LabError):  # it is not frozen, which Linux cannot be asked beforehand
             programs.run_command("fsfreeze", "--unfreeze", str(machine.folder))
+
+
+def remove_keys(machine: LabMachine) -> None:
+    """Lock a machine's encrypted folders, as the loss of its memory does."""
+    if not is_mounted(machine):
+        return
+    encrypted = (machine.podman_storage_dir, machine.state / folders.ENCRYPTED_FOLDER)
+    deadline = time.monotonic() + RELEASE_TIMEOUT
+    for identifier in filter(None, set(map(fscrypt.key_identifier, encrypted))):
+        # The key is gone after the first call, but a file that is still open can be read.
+        while not fscrypt.remove_key(machine.folder, identifier) and time.monotonic() < deadline:
+            time.sleep(RELEASE_POLL_INTERVAL)
 
 
 def image_path(machine: LabMachine) -> Path:
@@ -141,5 +154,7 @@ def _format(image: Path) -> None:
     mkfs = _find_tool("mkfs.ext4")
     partial = image.with_suffix(".partial")
     programs.run_command("truncate", f"--size={limits.DISK_BYTES}", str(partial))
-    programs.run_command(mkfs, "-q", "-F", "-E", "lazy_journal_init=1", str(partial))
+    programs.run_command(
+        mkfs, "-q", "-F", "-O", "encrypt", "-E", "lazy_journal_init=1", str(partial)
+    )
     partial.rename(image)

@@ -1,0 +1,75 @@
+"""The one key of a device's encrypted folders. Failures raise `StoreError`."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from edge.errors import StoreError, TrustError
+from edge.util import files
+from node.encryption import fscrypt
+from node.encryption.folders import ENCRYPTED_FOLDER
+from node.settings import Settings
+
+KEY_FILE = f"{ENCRYPTED_FOLDER}/disk-key"
+"""A copy of the key, from which an unlocked device makes new slots. The kernel returns none."""
+
+
+def is_unlocked(settings: Settings) -> bool:
+    """Return whether the kernel has the key. It never has if ``encrypted/`` is plain or gone."""
+    with _reporting("read the state of", settings.state / ENCRYPTED_FOLDER):
+        identifier = fscrypt.key_identifier(settings.state / ENCRYPTED_FOLDER)
+        if identifier is None:
+            return False
+        return all(fscrypt.has_key(each, identifier) for each in _folders(settings, identifier))
+
+
+def unlock(settings: Settings, key: bytes) -> None:
+    """Give the key to the kernel; raise `TrustError` if it is not the key of this disk."""
+    folder = settings.state / ENCRYPTED_FOLDER
+    with _reporting("unlock", folder):
+        identifier = fscrypt.key_identifier(folder)
+        if identifier is None:
+            raise StoreError(f"cannot unlock {folder}: it is missing or not encrypted")
+        if not _add_if_identical(folder, key, identifier):
+            raise TrustError("wrong-key", f"cannot unlock {folder}: that is another disk's key")
+        for each in _folders(settings, identifier):
+            fscrypt.add_key(each, key)
+
+
+def read(settings: Settings) -> bytes:
+    """Return the key of an unlocked device.
+
+    The kernel checks the copy, so that a damaged one never goes into a slot.
+    """
+    path = settings.state / KEY_FILE
+    key = files.read(path, at_most=fscrypt.KEY_BYTES)
+    if key is None:
+        raise StoreError(f"cannot read {path}: the device is locked, or the file is missing")
+    with _reporting("read", path):
+        if not _add_if_identical(path.parent, key, fscrypt.key_identifier(path.parent)):
+            raise StoreError(f"cannot use {path}: it is damaged")
+    return key
+
+
+def _add_if_identical(folder: Path, key: bytes, identifier: bytes | None) -> bool:
+    """Add a key, but remove it again unless it has this identifier."""
+    if len(key) != fscrypt.KEY_BYTES:
+        return False
+    added = fscrypt.add_key(folder, key)
+    if added != identifier:
+        fscrypt.remove_key(folder, added)
+    return added == identifier
+
+
+def _folders(settings: Settings, identifier: bytes) -> list[Path]:
+    """Return the folders with this key, which may be on two file systems."""
+    both = (settings.containers, settings.state / ENCRYPTED_FOLDER)
+    return [each for each in both if fscrypt.key_identifier(each) == identifier]
+
+
+@contextmanager
+def _reporting(action: str, path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise StoreError(f"cannot {action} {path}: {error.strerror}") from error

@@ -1,0 +1,187 @@
+"""`edge-node prepare-disk` and the disk key, on a real ext4 file system in a loop file."""
+
+import itertools
+import os
+import time
+from dataclasses import replace
+
+import pytest
+
+from edge import documents, joinfile, sealing
+from edge.errors import ConfigError, DiskNotPrepared, StoreError, TrustError
+from edge.util import files
+from node.boot import prepare_disk
+from node.device import device
+from node.encryption import disk_key, folders, fscrypt
+from node.settings import Settings
+from tests.support import builders as a
+from tests.support.disks_and_cgroups import FORGETFUL, LoopDisk
+
+PLAIN_JOIN = joinfile.JoinFile(
+    fleet=a.FLEET,
+    root=a.empty_ledger().anchor,
+    hubs=(),
+    seed=a.JOIN.seed,
+    voucher=documents.sign(a.voucher(), a.OPERATOR),
+)
+TOKEN = a.voucher(labels={"tutti.encrypted": "true"})
+JOIN = replace(PLAIN_JOIN, voucher=documents.sign(TOKEN, a.OPERATOR))
+
+
+class PowerCut(BaseException):
+    pass
+
+
+@pytest.fixture
+def disk(tmp_path):
+    disk = LoopDisk(tmp_path / "disk", 16, FORGETFUL, features="encrypt")
+    yield disk
+    disk.close()
+
+
+@pytest.fixture
+def settings(disk):
+    return settings_on(disk)
+
+
+def settings_on(disk):
+    files.make_folder(disk.path / "state")
+    return Settings(state=disk.path / "state", containers=disk.path / "containers")
+
+
+def open_device(settings):
+    return device.open_device_state(settings, JOIN, os.urandom, time.time)
+
+
+def test_raw_disk_shows_no_key_private_seed_or_stored_file(disk, settings):
+    prepare_disk.prepare(settings, JOIN)
+    identity = open_device(settings).identity
+    (settings.containers / "volume").write_bytes(b"a customer's record")
+    raw = disk.read_raw()
+    assert sealing.to_text(identity.mesh).encode() in raw  # the control
+    assert disk_key.read(settings) not in raw
+    assert b"a customer's record" not in raw
+    for seed in (identity.seal.seed, identity.wireguard):
+        assert sealing.to_text(seed).encode() not in raw
+
+
+def test_locked_device_keeps_its_identity_but_opens_nothing(disk, settings):
+    prepare_disk.prepare(settings, JOIN)
+    before = open_device(settings)
+    key = disk_key.read(settings)
+    box = sealing.seal(before.identity.public.seal, b"secret")
+    disk.reboot()
+    locked = open_device(settings)
+    assert (before.is_locked, locked.is_locked) == (False, True)
+    assert locked.identity.public == before.identity.public
+    with pytest.raises(TrustError):
+        locked.identity.seal.open(box)
+    disk_key.unlock(settings, key)
+    assert open_device(settings).identity.seal.open(box) == b"secret"
+
+
+@pytest.mark.parametrize("key", [b"", bytes(32), bytes(range(64))])
+def test_wrong_key_unlocks_nothing(disk, settings, key):
+    prepare_disk.prepare(settings, JOIN)
+    disk.reboot()
+    with pytest.raises(TrustError):
+        disk_key.unlock(settings, key)
+    assert not disk_key.is_unlocked(settings)
+
+
+def test_damaged_copy_of_the_key_is_not_returned(settings):
+    prepare_disk.prepare(settings, JOIN)
+    files.overwrite(settings.state / disk_key.KEY_FILE, bytes(8))
+    with pytest.raises(StoreError):
+        disk_key.read(settings)
+    assert disk_key.is_unlocked(settings)
+
+
+def test_store_on_another_disk_is_unlocked_too(tmp_path, disk, settings):
+    other = LoopDisk(tmp_path / "other", 16, features="encrypt")
+    try:
+        settings = replace(settings, containers=other.path / "containers")
+        prepare_disk.prepare(settings, JOIN)
+        key = disk_key.read(settings)
+        (settings.containers / "volume").write_bytes(b"data")
+        other.reboot()
+        assert not disk_key.is_unlocked(settings)
+        disk.reboot()
+        disk_key.unlock(settings, key)
+        assert (settings.containers / "volume").read_bytes() == b"data"
+    finally:
+        other.close()
+
+
+def test_second_run_changes_nothing(settings):
+    prepare_disk.prepare(settings, JOIN)
+    identity = open_device(settings).identity
+    assert prepare_disk.prepare(settings, JOIN) == []
+    assert open_device(settings).identity.public == identity.public
+
+
+@pytest.mark.parametrize("marker", [*folders.SLOTS_FILES, device.CERTIFICATE_FILE])
+def test_locked_disk_is_kept_once_it_has_slots_or_has_enrolled(disk, settings, marker):
+    prepare_disk.prepare(settings, JOIN)
+    open_device(settings)
+    identifier = fscrypt.key_identifier(settings.containers)
+    files.write(settings.state / marker, b"damaged")
+    disk.reboot()
+    assert prepare_disk.prepare(settings, JOIN) == []
+    assert fscrypt.key_identifier(settings.containers) == identifier
+
+
+def test_power_cut_at_any_step_ends_encrypted_and_keeps_the_old_store(disk, settings, monkeypatch):
+    files.write(settings.containers / "volume", b"old data")
+    open_device(settings)  # plain keys, of an earlier attempt
+    plain_keys = (settings.state / device.KEYS_FILE).read_bytes()
+    fsync = os.fsync
+    for step in itertools.count():
+        calls = itertools.count()
+
+        def cut(descriptor, calls=calls, step=step):
+            if next(calls) == step:
+                disk.save_state()
+                raise PowerCut
+            fsync(descriptor)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(os, "fsync", cut)
+            try:
+                prepare_disk.prepare(settings, JOIN)
+                break
+            except PowerCut:
+                disk.restore_state()
+        with pytest.raises(DiskNotPrepared):
+            prepare_disk.check_prepared(settings, JOIN)
+    assert step > 5
+    prepare_disk.check_prepared(settings, JOIN)
+    assert fscrypt.key_identifier(settings.containers)
+    assert not open_device(settings).is_locked
+    assert (settings.state / device.KEYS_FILE).read_bytes() != plain_keys
+    assert [each.read_bytes() for each in disk.path.glob("containers.*/volume")] == [b"old data"]
+
+
+def test_plain_join_file_undoes_the_preparation(disk, settings):
+    prepare_disk.prepare(settings, JOIN)
+    open_device(settings)
+    disk.reboot()
+    with pytest.raises(DiskNotPrepared):
+        prepare_disk.check_prepared(settings, PLAIN_JOIN)
+    prepare_disk.prepare(settings, PLAIN_JOIN)
+    prepare_disk.check_prepared(settings, PLAIN_JOIN)
+    assert fscrypt.key_identifier(settings.containers) is None
+    assert not open_device(settings).is_encrypted
+
+
+def test_file_system_without_the_feature_is_refused_unchanged(tmp_path):
+    disk = LoopDisk(tmp_path / "disk", 16)
+    try:
+        settings = settings_on(disk)
+        files.write(settings.containers / "volume", b"data")
+        before = sorted(disk.path.rglob("*"))
+        with pytest.raises(ConfigError, match="tune2fs"):
+            prepare_disk.prepare(settings, JOIN)
+        assert sorted(disk.path.rglob("*")) == before
+    finally:
+        disk.close()
