@@ -289,8 +289,8 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     rotation: Annotated[
         str,
         doc(
-            "for a service with secrets: `current`, or during a secret rotation `waiting`, "
-            "`baking` or `failed`"
+            "for a service with secrets or a site's values: `current`, or during a change "
+            "`waiting`, `baking` or `failed`"
         ),
     ] = ""
     old_running: Annotated[bool, doc("during an update: the previous container still runs")] = False

@@ -111,7 +111,7 @@ BACKUP = {
     "repository": Field(TEXT, 'The restic repository: "rest:https://backup.example/@{site}/shop".'),
     "password_secret": Field(NAME, "The secret that encrypts the repository.", bundle="value"),
     "at": Field(TEXT, 'A cron schedule. Default: "0 2 * * *".', bundle="value"),
-    "zone": Field(TEXT, 'The time zone of the schedule. Default: "UTC".', bundle="value"),
+    "zone": Field(TEXT, 'The time zone, or "@{timezone}". Default: "UTC".', bundle="value"),
     "keep": Field(
         {**DURATION, "pattern": f"^all$|{DURATION['pattern']}"},
         'How long backups are kept, or "all" for an append-only server. Default: "30d".',

@@ -123,7 +123,7 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
         accepted = [each.document for each in self.accepted_documents]
         is_all_new = len(accepted) == len(self.verdicts) > 0 and not self.has_countersignature
         return is_all_new and all(
-            isinstance(each, Node | Voters) or _is_unused_secret(each, deployments)
+            isinstance(each, Node | Voters | SiteRecord) or _is_unused_secret(each, deployments)
             for each in accepted
         )
 

@@ -230,7 +230,7 @@ SECURITY_PARTS = {
     "secrets": Part(
         5,
         "secret rotation under faults, removal, and values per site",
-        integration("secret_rotation secret_removal site_secrets backup_secrets"),
+        integration("secret_rotation secret_removal site_secrets site_values backup_secrets"),
         (
             "edge/tools/ctl/secrets",
             "edge/restarts/secret_rotation.py",
