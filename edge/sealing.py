@@ -92,6 +92,10 @@ class SigningKey:
         private = sodium.crypto_sign_ed25519_sk_to_curve25519(self._secret)
         return _open_sealed_box(box, sodium.crypto_scalarmult_base(private), private)
 
+    def pair_key(self, public: str) -> PairKey:
+        """Return the key that this one shares with an X25519 key; raise `TrustError`."""
+        return PairKey(sodium.crypto_sign_ed25519_sk_to_curve25519(self._secret), public)
+
 
 class OpeningKey:
     """An X25519 private key that decrypts sealed boxes, made from a 32-byte seed."""
@@ -110,6 +114,10 @@ class OpeningKey:
     def open(self, box: bytes) -> bytes:
         """Decrypt data encrypted for this key; raise `TrustError` if it is for another key."""
         return _open_sealed_box(box, self._public, self._secret)
+
+    def pair_key(self, public: str) -> PairKey:
+        """Return the key that this one shares with an X25519 key; raise `TrustError`."""
+        return PairKey(self._secret, public)
 
 
 class PairKey:

@@ -1,17 +1,56 @@
-"""The device labels that record encryption. Only a join token sets them, and they never change."""
+"""The device labels that record a join token's choices about encryption. They never change."""
 
 from collections.abc import Mapping
 
+from edge.trust import Ledger
+
 ENCRYPTED_LABEL = "tutti.encrypted"
 UNLOCK_NEIGHBOUR_LABEL = "tutti.unlock-neighbour"
-"""Names a device that may unlock this one even while it is locked or plain, or `ANY_NEIGHBOUR`."""
+"""Who may unlock the device even while locked or plain: `ANY_NEIGHBOUR`, or a device's name."""
 UNLOCK_HUB_LABEL = "tutti.unlock-hub"
-"""With `ANYWHERE`, the hub unlocks the device at any address."""
-ENCRYPTION_LABELS = (ENCRYPTED_LABEL, UNLOCK_NEIGHBOUR_LABEL, UNLOCK_HUB_LABEL)
+"""With `ANYWHERE`, the hub does not check the device's address."""
 ANY_NEIGHBOUR = "any"
 ANYWHERE = "anywhere"
+ENCRYPTION_LABELS = (ENCRYPTED_LABEL, UNLOCK_NEIGHBOUR_LABEL, UNLOCK_HUB_LABEL)
+
+
+def encryption_labels(
+    *, offline_neighbour: str = "", from_anywhere: bool = False
+) -> dict[str, str]:
+    """Return the labels of a join token for encrypted devices."""
+    labels = {ENCRYPTED_LABEL: "true"}
+    if offline_neighbour:
+        labels[UNLOCK_NEIGHBOUR_LABEL] = offline_neighbour
+    if from_anywhere:
+        labels[UNLOCK_HUB_LABEL] = ANYWHERE
+    return labels
+
+
+def signed_labels(ledger: Ledger, device: str) -> Mapping[str, str]:
+    """Return the labels in a device's approval, or else in its join token."""
+    document = ledger.word_on(device)
+    return document.labels if document else {}
 
 
 def is_encrypted(labels: Mapping[str, str]) -> bool:
-    """Return whether a device or join token with these labels is encrypted."""
     return labels.get(ENCRYPTED_LABEL) == "true"
+
+
+def unlocks_from_anywhere(labels: Mapping[str, str]) -> bool:
+    return labels.get(UNLOCK_HUB_LABEL) == ANYWHERE
+
+
+def boots_offline_with(labels: Mapping[str, str], neighbour: str) -> bool:
+    """Return whether the neighbour with this name may unlock the device with its plain key."""
+    return labels.get(UNLOCK_NEIGHBOUR_LABEL) in {ANY_NEIGHBOUR, neighbour}
+
+
+def is_as_strict(neighbour: Mapping[str, str], own: Mapping[str, str]) -> bool:
+    """Return whether a neighbour is encrypted, and has made no choice that this device has not.
+
+    Otherwise a thief could open that neighbour first, and this device through it.
+    """
+    choices = (UNLOCK_NEIGHBOUR_LABEL, UNLOCK_HUB_LABEL)
+    return is_encrypted(neighbour) and all(
+        neighbour[each] == own.get(each) for each in choices if each in neighbour
+    )
