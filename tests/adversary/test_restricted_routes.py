@@ -35,7 +35,6 @@ def hub(tmp_path):
         for each in (GRANTED, a.deployment("other"), a.secret("shop/pw", N1)):
             assert not hub.submit(each)
         yield hub
-        hub.writer.series.close()
 
 
 def open_routes(hub, key, name):

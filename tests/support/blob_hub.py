@@ -168,4 +168,5 @@ def blob_hub(folder: Path, *devices: Device) -> Iterator[BlobHub]:
     finally:
         stop.set()
         thread.join()
+        hub.writer.series.close()
         runner.close()
