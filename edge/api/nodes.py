@@ -187,6 +187,7 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
         bool, doc("whether it may be offline only because the hub or broker just restarted")
     ] = False
     is_shut_down: Annotated[bool, doc("whether it is offline after an orderly shutdown")] = False
+    returned_at: Annotated[Timestamp, doc("when the hub last saw it come back online")] = 0.0
     opens_at: Annotated[Timestamp, doc("in the state `closed`: when its site opens")] = 0.0
 
     @property

@@ -11,6 +11,7 @@ from edge.api.nodes import ReplicaRow
 from edge.health.problems import Kind, Problem
 from edge.health.rows import FleetRows
 from edge.model import conditions
+from edge.util.units import MINUTE
 
 DEVICE_SYMPTOMS = frozenset(
     {
@@ -49,16 +50,24 @@ SITE_SYMPTOMS = frozenset(
     }
 )
 """Excused if any device of the problem's site is closed."""
+MADE_UP_KINDS = frozenset({Kind.JOB_MISSED, Kind.BACKUP_STALE})
+CATCH_UP_TIME = 15 * MINUTE
+"""Seconds that a site gets to make up its jobs and backups, after a device was switched on."""
 FAULT_STATES = conditions.FAILING_STATES | {"unknown"}
 
 
 def excuse(problem: Problem, rows: FleetRows) -> Problem:
     """Return the problem, as ``uncertain`` if a closed site explains it."""
-    if not (rows.closed_sites and _is_symptom(problem, rows)):
+    if not (_is_catching_up(problem, rows) or (rows.closed_sites and _is_symptom(problem, rows))):
         return problem
     # The alert of a replica that was failing before its site closed must stay active, too.
     kind = Kind.REPLICA_PENDING if problem.kind is Kind.REPLICA_UNREACHABLE else problem.kind
     return replace(problem, kind=kind, severity="uncertain")
+
+
+def _is_catching_up(problem: Problem, rows: FleetRows) -> bool:
+    is_made_up = problem.kind in MADE_UP_KINDS
+    return is_made_up and rows.now < rows.switched_on_at(problem.subject.site) + CATCH_UP_TIME
 
 
 def _is_symptom(problem: Problem, rows: FleetRows) -> bool:

@@ -9,6 +9,7 @@ from edge.health.problems import Kind, Problem, replica_subject
 from edge.health.rows import FleetRows
 from edge.model import Run, substitution
 from edge.model.conditions import is_stopped
+from edge.model.workloads import DEFAULT_LATE
 from edge.runs import schedule
 from edge.runs.history import FAILED_OUTCOMES
 from edge.util.units import MINUTE
@@ -97,6 +98,8 @@ def _missed_run(
     job = row.job or JobRow()
     started_at = _overrun_start(row, run)
     last_run_at = started_at or max(job.ended_at, row.ended) or row.since
+    if run.late != DEFAULT_LATE:  # the job is meant to skip what its site missed while it was off
+        last_run_at = max(last_run_at, rows.switched_on_at(row.site))
     missed = _next_run(run, max(last_run_at, deployment.issued_at) // MINUTE * MINUTE)
     if missed is None:
         return

@@ -49,11 +49,14 @@ def recovery_time(rows: FleetRows, row: ReplicaRow) -> float:
         return 0.0
     if row.job and row.job.outcome == "done" and rows.devices[row.node].state == "offline":
         own_wait = WAIT_MAX  # neighbours that have just booted leave it to its device that long
+    elif _may_await_boot(rows, row):
+        own_wait = WAIT_MAX
     waits = []
     for group in needed_replicas(rows, row):
         if not any(each.healthy or _can_recover(rows, each) for each in group):
             return 0.0
-        waits.append(min(_wait(rows, group[0]), WAIT_MAX))
+        wait = WAIT_MAX if _may_await_boot(rows, group[0]) else _wait(rows, group[0])
+        waits.append(min(wait, WAIT_MAX))
     if waits:  # it may fail until its dependencies are back
         return max(own_wait, *waits) + TAKEOVER_TIME + START_TIME
     siblings = rows.replicas_at_site.get((row.full_workload_name, row.site), ())
@@ -119,6 +122,15 @@ def needed_replicas(rows: FleetRows, row: ReplicaRow) -> Iterator[Sequence[Repli
     for name in sorted(names):
         if group := rows.replicas_at_site.get((name, row.site)):
             yield group
+
+
+def _may_await_boot(rows: FleetRows, row: ReplicaRow) -> bool:
+    """Return whether a device with a replica's replicated data may be late after a power cut.
+
+    Such a device is ``offline``, because no neighbour has seen it fail.
+    """
+    late = (each for each in rows.devices_by_site.get(row.site, ()) if each.state == "offline")
+    return not row.healthy and any(_data(rows, row, each) for each in late)
 
 
 def _is_on_sick_device(rows: FleetRows, row: ReplicaRow) -> bool:

@@ -12,7 +12,7 @@ from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import DOWN_STATES, NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
 from edge.api.upgrades import UpgradeProgress
-from edge.documents import Deployment, SiteStop
+from edge.documents import Deployment, SiteRecord, SiteStop
 from edge.documents.operator_signed import is_stopped_at
 from edge.health.problems import Problem
 from edge.model import Run, Workload
@@ -175,6 +175,12 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     def closed_sites(self) -> Mapping[str, float]:
         """Map each site with a closed device to its opening, which may have just passed."""
         return {row.site: row.opens_at for row in self.nodes if row.state == "closed"}
+
+    def switched_on_at(self, site: str) -> float:
+        """Return when the last device of a site with opening hours came back; otherwise 0."""
+        record = self.ledger.newest(SiteRecord).get(site)
+        devices = self.devices_by_site.get(site, ()) if record and record.hours else ()
+        return max((each.returned_at for each in devices), default=0.0)
 
     def is_closed(self, node: str) -> bool:
         """Return whether a device is off because of its site's opening hours."""

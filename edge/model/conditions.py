@@ -21,7 +21,7 @@ FEATURE = "conditions"
 
 `edge.status.report_texts` translates the other reports.
 """
-BOOT_WAIT_REASON = "it may still be booting, so host folders and run-once jobs wait up to 5 minutes"
+BOOT_WAIT_REASON = "it may still be booting, so its data and jobs wait up to 5 minutes"
 """The `Neighbour.reason` of a device whose replicas are not taken over yet."""
 
 HOLD = "hold"

@@ -10,7 +10,7 @@ a daemon restart neither begins nor ends the wait. Replicated data waits as long
 rules (`node.replication.rules.outlived`), which get the neighbours in `FailoverInput.awaited`.
 """
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -81,14 +81,18 @@ def waiting_replicas(
         owner = planned_owner if is_plan_newer else ownership.owner_device_id(slot)
         if owner not in inputs.awaited or inputs.waits_for_data(slot, owner):
             continue
-        # `copy_holders` also has the jobs that share a replicated volume.
-        is_replicated = replica.is_replicated or slot in inputs.copy_holders
-        if is_replicated or is_drained_without_data(inputs, owner, slot):
+        if is_drained_without_data(inputs, owner, slot):
             continue
         makes_up = has_opening_hours and any(e.run and e.run.at for e in replica.workloads)
         if has_data(replica, with_image_volumes) or _has_run_once_job(replica) or makes_up:
             waiting[slot] = owner
     return waiting
+
+
+def held_replicas(inputs: FailoverInput, waiting: Iterable[Slot]) -> set[Slot]:
+    """Return the ``waiting`` replicas, except those that the rules of replication hold."""
+    # `copy_holders` also has the jobs that share a replicated volume.
+    return {e for e in waiting if not (inputs.movable[e].is_replicated or e in inputs.copy_holders)}
 
 
 def has_data(replica: MovableReplica, with_image_volumes: Container[Slot]) -> bool:

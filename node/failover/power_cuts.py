@@ -89,7 +89,7 @@ class PowerCutGuard:
             self.with_image_volumes,
             has_opening_hours=self._agent.has_opening_hours,
         )
-        return replace(inputs, held=inputs.held.union(self.waiting))
+        return replace(inputs, held=inputs.held | boot_wait.held_replicas(inputs, self.waiting))
 
     def record_history(self, inputs: FailoverInput, outcome: FailoverOutcome, now: float) -> None:
         """Update, save and gossip the history after a failover step."""

@@ -101,6 +101,7 @@ def raised_alerts(lab: Lab, since: float) -> list[str]:
 
 def test_second_device_becomes_the_standby_without_a_deploy(database: LoadedDatabase) -> None:
     database.lab.lab("add")
+    database.lab.edgectl("secret", "sync", "--yes")
     assert roles(database) == {"primary": "n1", "standby": "n2"}
 
 

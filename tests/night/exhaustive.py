@@ -400,6 +400,12 @@ STORAGE_PARTS = {
         integration("replication_boots outlived_standby"),
         REPLICATION,
     ),
+    "replication-nights": Part(
+        30,
+        "a site that is switched off for five nights, and one morning stays off",
+        integration("nights"),
+        REPLICATION,
+    ),
     "replication-tails": Part(
         20,
         "repeated failovers on small disks",

@@ -15,7 +15,7 @@ def after_power_cut(*earlier, at=50.0, failover="strict"):
     back = at + OUTAGE
     cuts = [SimFault(kind="kill", node=each, at=at, until=back) for each in ("n2", "n3")]
     faults = (*earlier, *cuts, SimFault(kind="kill", node="n1", at=at))
-    return run_site(database(failover, max_lag=30.0), *faults, until=back + 90.0, devices=3)
+    return run_site(database(failover, max_lag=30.0), *faults, until=back + 390.0, devices=3)
 
 
 def test_current_strict_copy_starts_whatever_its_age():
@@ -34,7 +34,7 @@ def test_copy_that_was_behind_waits_and_full_voters_stop_no_replica():
 def test_restored_standby_waits():
     disk = (fault("save-disk", "n2@50s"), fault("restore-disk", "n2@120s-130s"))
     manifest = database("strict", max_lag=30.0)
-    assert not running(run_site(manifest, *disk, fault("kill", "n1@120s"), until=220, devices=3))
+    assert not running(run_site(manifest, *disk, fault("kill", "n1@120s"), until=520, devices=3))
 
 
 @pytest.mark.long

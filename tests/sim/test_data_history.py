@@ -82,11 +82,11 @@ def test_restored_primary_without_failover_waits_for_a_promotion():
 @pytest.mark.parametrize("failover", ["none", "available"])
 @pytest.mark.long
 def test_restored_primary_starts_alone_and_the_newer_copy_is_set_aside_later(failover):
-    standby_off = fault("kill", "n2@79s-140s")
-    simulation = run_site(database(failover), *RESTORED_DISK, standby_off, until=139)
+    standby_off = fault("kill", "n2@79s-440s")  # for longer than the wait after a boot
+    simulation = run_site(database(failover), *RESTORED_DISK, standby_off, until=439)
     assert running(simulation) == ["n1"]
     newer = set(copy_on(simulation, "n2").files["data"].rows)
-    assert running(simulation.run(220)) == ["n1"]
+    assert running(simulation.run(520)) == ["n1"]
     assert rows_on(simulation, "n2", "data-diverged-1") == newer
     assert simulation.oracle.violations == []
 

@@ -181,7 +181,7 @@ def test_migration_is_not_repeated_when_the_standby_boots_first():
     (db,) = DB.workloads
     job = generators.fake_workload("migrate", "available", 1, volumes=db.volumes, run=Run())
     manifest = replace(DB, workloads=(db, job), together=True)
-    simulation = run_site(manifest, fault("kill", "n1@90s"), fault("kill", "n2@90s-95s"), until=150)
+    simulation = run_site(manifest, fault("kill", "n1@90s"), fault("kill", "n2@90s-95s"), until=420)
     assert running(simulation) == ["n2"]
     assert [each.node for each in simulation.container_runs if each.attempt] == ["n1"]
 

@@ -163,6 +163,6 @@ def test_restored_disk_is_a_fork():
     [(RESTORED_DISK, [Kind.VOLUME_STALE]), ([fault("kill", "n1@80s-82s")], [])],
 )
 def test_hub_reports_a_restored_disk_whose_standby_is_off(faults, expected):
-    simulation = run_site(database(), *faults, fault("kill", "n2@79s"), until=220)
+    simulation = run_site(database(), *faults, fault("kill", "n2@79s"), until=520)
     assert running(simulation) == ["n1"]
     assert [each.kind for each in problems(simulation)] == expected

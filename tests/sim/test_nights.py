@@ -1,18 +1,23 @@
 """A site is switched off for the night and on in the morning, in every order."""
 
 from itertools import permutations
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
 from edge.model import Volume
+from edge.tools.ctl.output.exits import ExitCode
 from edge.tools.sim.scenario import generators
 from edge.tools.sim.scenario.faults import parse_link_cut
 from edge.tools.sim.scenario.manifests import SimManifest
 from node.failover.boot_wait import BOOT_WAIT
+from tests.sim import commands
+from tests.sim.commands import SERVICE, deploy, last_output, run
 from tests.sim.data_helpers import NODES, database, diverged, missing_rows, promote, run_site
 from tests.sim.leader_site import open_site as open_leader_site
 
+world = commands.world
 NIGHT = 700.0
 """Longer than the default ``max_lag``, and than the grace for a device that has shut down."""
 DURING_HANDOVER = (0.3, 1.0, 2.0, 2.2, 2.4, 2.6, 3.0)
@@ -170,3 +175,23 @@ def test_a_promotion_ends_the_wait(first):
         node.cut_power()
     site.run_for(10).nodes[first].boot()
     assert writers(promote(site.run_for(20), first)) == [first]
+
+
+@pytest.mark.parametrize("world", [{"a": 2}], indirect=True, ids=[""])
+def test_one_deploy_gives_a_single_device_s_database_a_standby(world):
+    Path("value").write_text("invented")
+    assert run(world, "secret set shop/key --from-file value --yes") == ExitCode.OK
+    assert run(world, "node cordon n2") == ExitCode.OK
+    own = {"every": "site", "secrets": {"key": "$KEY"}}
+    db = SERVICE | own | {"volumes": ["data:/data"]}
+    web = SERVICE | own | {"needs": ["db"]}
+    assert deploy(world, {"db": db, "web": web}) == ExitCode.OK, last_output(world)
+    assert run(world, "node uncordon n2") == ExitCode.OK
+    db |= {"replicate": {}, "failover": "available"}
+    assert deploy(world, {"db": db, "web": web}) == ExitCode.OK, last_output(world)
+    world.run_for(30).nodes["n1"].cut_power()
+    runs = world.run_for(90).container_runs
+    assert {(e.workload.name, e.node) for e in runs if e.is_running} == {
+        ("db", "n2"),
+        ("web", "n2"),
+    }

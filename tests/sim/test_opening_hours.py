@@ -248,3 +248,62 @@ def test_hours_follow_the_time_zone_of_their_site(world) -> None:
     assert zones() == ["Asia/Tokyo", None, None]
     assert run(world, "site hours a --off") == ExitCode.OK
     assert zones() == [None, None, None]
+
+
+def daily_at(world: Simulation, minutes: int) -> str:
+    """Return a daily schedule that is first due in so many minutes."""
+    due = datetime.fromtimestamp(world.hub.now + minutes * MINUTE, UTC)
+    return f"{due.minute} {due.hour} * * *"
+
+
+def count_runs(world: Simulation, job: str) -> int:
+    return sum(each.workload.name == job for each in world.container_runs)
+
+
+def count_backups(world: Simulation) -> int:
+    return sum(map(len, world.environment.backup_server.repositories.values()))
+
+
+@one_site
+@pytest.mark.parametrize("morning", [("n1", "n2"), ("n2", "n1")], ids="-".join)
+def test_jobs_and_backups_are_made_up_once_without_an_alert(world, morning) -> None:
+    Path("value").write_text("invented")
+    assert run(world, "secret set shop/key --from-file value --yes") == ExitCode.OK
+    hourly = f"{daily_at(world, 40).split()[0]} * * * *"
+    repository = "rest:https://backup.example/@{site}"
+    backup = {"repository": repository, "password_secret": "key", "at": hourly}
+    schedules = {
+        "nightly": {"at": daily_at(world, 30)},
+        "hourly": {"at": hourly},
+        "punctual": {"at": daily_at(world, 30), "late": "1h"},
+        "closing": {"at": daily_at(world, 3)},  # between the two shutdowns
+    }
+    jobs = {k: {"image": SERVICE["image"], "run": v} | PER_SITE for k, v in schedules.items()}
+    assert deploy(world, {"db": DB | {"backup": backup}, **jobs}) == ExitCode.OK, last_output(world)
+    set_hours(world, "a", opens_in=240)
+    world.run_for(80).nodes["n1"].shut_down()
+    world.run_for(170).nodes["n2"].shut_down()
+    pager = Pager(world)
+    world.run_for(235 * MINUTE)
+    backups = count_backups(world)
+    assert [count_runs(world, each) for each in schedules] == [0, 0, 0, 1]
+    for name in morning:
+        world.nodes[name].boot()
+        for _ in range(6):
+            pager.wait(0.5)
+            assert run(world, "status") == ExitCode.OK, last_output(world)
+    pager.wait(14)
+    assert [count_runs(world, each) for each in schedules] == [1, 1, 0, 1]
+    assert count_backups(world) == backups + 1
+    assert run(world, "status") == ExitCode.OK, last_output(world)
+    assert not pager.notified
+
+
+@one_site
+def test_a_site_without_opening_hours_skips_a_run_after_an_hour(world) -> None:
+    job = {"image": SERVICE["image"], "run": {"at": daily_at(world, 10)}} | PER_SITE
+    assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
+    shut_down(world, *world.nodes)
+    for node in world.run_for(80 * MINUTE).nodes.values():
+        node.boot()
+    assert count_runs(world.run_for(6 * MINUTE), "nightly") == 0

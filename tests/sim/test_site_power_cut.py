@@ -71,15 +71,15 @@ WAITING = {
     "strict": [workload(failover="strict", volumes=FOLDER)],
     "group": [workload("app"), workload(volumes=FOLDER)],
     "job": [workload(run=Run())],
+    "replicated": [
+        workload(volumes=DATA, replicate=Replicate(every=10.0, failover_after=20.0)),
+        workload("init", run=Run()),
+    ],
 }
 NOT_WAITING = {
     "stateless": [workload()],
     "read-only-folder": [workload(volumes=(Volume(source="/srv", target="/x", read_only=True),))],
     "workflow": [workload(run=hourly()), workload("step", run=Run(), needs=("db",))],
-    "replicated": [
-        workload(volumes=DATA, replicate=Replicate(every=10.0, failover_after=20.0)),
-        workload("init", run=Run()),
-    ],
 }
 
 

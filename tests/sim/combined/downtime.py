@@ -5,7 +5,7 @@ The clock of an outage starts again whenever a documented limit applies.
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from itertools import combinations
+from itertools import combinations, product
 
 from edge.documents import Deployment
 from edge.model import Workload
@@ -256,6 +256,8 @@ class DowntimeMonitor:
             yield from self._takeover_limits(replica, request, alive)
         if workload.failover == "strict" and self._has_booted_apart(site, VOTER_WAIT_SECONDS):
             yield Limit.BOOT_WAIT
+        if any(each.replicate for each in request.group) and self._awaits_boot(request, site):
+            yield Limit.BOOT_WAIT
         is_interrupted = self._is_move_interrupted(replica, request)
         needs_help = is_interrupted and not self._must_move_without_hub(replica)
         if needs_help and not self._must_survive_move(replica.run, request):
@@ -428,6 +430,19 @@ class DowntimeMonitor:
         volumes = self._facts.simulation.nodes[device].storage.volumes
         names = (volume.source for each in request.group for volume in each.volumes)
         return all((request.revision.name, each) in volumes for each in names)
+
+    def _awaits_boot(self, request: _Request, site: set[str]) -> bool:
+        """Return whether a device with replicated data has just booted, and another one has not."""
+        name = request.revision.name
+        disks = {each: self._facts.simulation.nodes[each].storage for each in site}
+        holders = {
+            device
+            for device, disk in disks.items()
+            if any(deployment == name for deployment, _ in disk.volumes)
+            or any(e.snapshot and e.snapshot.unit.deployment == name for e in disk.copies.values())
+        }
+        pairs = product(holders - self._silent, holders & self._silent)
+        return any(self._has_booted_apart({*each}, BOOT_WAIT_SECONDS) for each in pairs)
 
     def _has_booted_apart(self, devices: set[str], seconds: float) -> bool:
         """Return whether the working devices have all booted recently, without the others."""

@@ -237,6 +237,7 @@ class SimDaemon:
                 emit_event=self.agent.emit_event,
                 wake_reconciler=self.wakeup.request_replan,
                 record_note=self.site.record_job_run,
+                has_opening_hours=lambda: self.agent.has_opening_hours,
                 disk=self.context.disk,
             ),
         )

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge import placement
 from edge.documents import Deployment, SiteNetwork, schemas
-from edge.health.recovery import LEASE_WAIT
+from edge.health.recovery import WAIT_MAX
 from edge.model import Workload
 from edge.model.replication import Replicate
 from edge.names import NodeName, deployment_of, workload_of
@@ -27,8 +27,6 @@ from edge.util.text_utils import format_reasons, join_truncated, pluralise
 from edge.util.units import format_duration
 
 MAX_SITES_SHOWN = 3
-MIN_BOOT_WAIT = 10.0
-"""Seconds after a boot without a takeover; see `node.replication.rules.waiting.MIN_UPTIME`."""
 NOT_APPROVED = "not approved by an operator"
 STANDBY_SPACE = (
     "a standby uses up to 3 times the volumes' size: the copy, restore points, and a spare copy"
@@ -176,12 +174,12 @@ def _describe_failover(
 ) -> str:
     is_strict = workload.failover == "strict"
     wait = max(settings.failover_after, workload.lease if is_strict else 0.0, failure_timeout)
-    boot_wait = max(wait, LEASE_WAIT if is_strict else MIN_BOOT_WAIT)
+    boot_wait = max(wait, WAIT_MAX)
     max_lag = format_duration(settings.max_lag)
     text = (
         f"a failover takes about {format_duration(wait + startup)} and loses up to about"
-        f" {format_duration(settings.every)} of writes ({max_lag} if the copy is behind); after a"
-        f" power cut of the whole site, about {format_duration(boot_wait + startup)} after the boot"
+        f" {format_duration(settings.every)} of writes ({max_lag} if the copy is behind); if a"
+        f" device stays off after a power cut, about {boot_wait + startup:.0f} s after the boot"
     )
     return text if is_strict else f"{text}, unless the copy is then older than {max_lag}"
 
