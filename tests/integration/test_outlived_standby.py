@@ -15,6 +15,7 @@ from tests.support.replicated_databases import (
     TIMEOUT,
     Database,
     deployed,
+    end_boot_wait,
     write_and_sync,
 )
 
@@ -31,7 +32,7 @@ def database(lab_pool) -> Iterator[Database]:
 
 
 def shut_down(lab: Lab, node: str) -> None:
-    """Stop the daemon as systemd does at a shutdown, and then cut the power."""
+    """Stop the daemon without a handover, and then cut the power."""
     daemon = manual_node.daemon(lab, node)
     os.kill(daemon, signal.SIGTERM)
     wait(lambda: not Path(f"/proc/{daemon}/fd/0").exists(), "the daemon's exit", every=0.02)
@@ -43,6 +44,7 @@ def alerts(lab: Lab) -> str:
 
 
 def assert_stays_down(database: Database) -> None:
+    end_boot_wait(database.lab, "n2")
     deadline = time.monotonic() + FAILOVER_AFTER + 20
     while time.monotonic() < deadline:
         assert database.connect(("n2",)) is None

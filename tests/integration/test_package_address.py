@@ -84,11 +84,11 @@ def test_a_daemon_restart_keeps_the_holder_and_loses_no_request(fleet: Fleet) ->
 
 def test_the_address_moves_before_a_shutdown(fleet: Fleet) -> None:
     holder, standby = wait_for_roles(fleet)
-    for unit, drop_in in (("edge-node", RECORD_ADDRESSES), ("edge-leave", RECORD_HELPERS)):
+    for unit, drop_in in (("edge-node", RECORD_ADDRESSES), ("edge-shutdown", RECORD_HELPERS)):
         holder.run(f"mkdir -p /run/systemd/system/{unit}.service.d")
         holder.write(f"/run/systemd/system/{unit}.service.d/record.conf", drop_in)
     helpers = holder.run(f"{LIST_HELPERS} | cut -d' ' -f1").split()
-    holder.run(f"systemctl enable --now edge-leave && {POWER_OFF}")
+    holder.run(f"systemctl daemon-reload && {POWER_OFF}")
     holder.machine.process.wait(timeout=180)
     holder.machine.cut_power()
     assert is_served(fleet.lab)

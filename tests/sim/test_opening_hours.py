@@ -307,3 +307,18 @@ def test_a_site_without_opening_hours_skips_a_run_after_an_hour(world) -> None:
     for node in world.run_for(80 * MINUTE).nodes.values():
         node.boot()
     assert count_runs(world.run_for(6 * MINUTE), "nightly") == 0
+
+
+@one_site
+@pytest.mark.parametrize(("is_from_last_release", "revision"), [(True, 1), (False, 2)])
+def test_writing_the_default_late_is_a_change_except_after_the_upgrade(
+    world, monkeypatch, is_from_last_release, revision
+) -> None:
+    job = {"image": SERVICE["image"], "run": {"at": "0 2 * * *"}} | PER_SITE
+    with monkeypatch.context() as patch:
+        if is_from_last_release:
+            commands.sign_without_default_rollout(patch)
+        assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
+    job["run"]["late"] = "1h"
+    assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
+    assert world.hub.state.ledger.deployments["shop"].version == revision

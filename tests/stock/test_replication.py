@@ -70,7 +70,6 @@ def pair(request: pytest.FixtureRequest, tmp_path: Path, dist: Path) -> Iterator
         def install(machine: debian.Machine) -> Device:
             device = configure(machine, fleet, request.param)
             device.join(dist)
-            device.run("systemctl enable --now edge-leave")
             return device
 
         shutil.copytree(dist, fleet.layout.hub.state / PACKAGES_FOLDER)
@@ -131,7 +130,7 @@ def check_reboot(database: Database, primary: Device, standby: Device) -> None:
     primary.run("sleep 10; while systemctl -q is-active podman.service; do sleep 1; done")
     primary.machine.try_command("reboot")
     standby.wait(lambda: primary.machine.try_command(BOOT_ID) not in {"", boot_id}, "the reboot")
-    print(primary.run("journalctl -b -1 -n 60 -u edge-leave -u edge-node -u edge-replication"))
+    print(primary.run("journalctl -b -1 -n 60 -u edge-shutdown -u edge-node -u edge-replication"))
     wait_for_takeover(database, standby)
     wait_for_redundancy(database, standby, primary)
     assert not database.missing_rows()

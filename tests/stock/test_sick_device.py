@@ -39,13 +39,11 @@ so that no program starts. After a remount, only writes fail."""
 
 @pytest.fixture(scope="module")
 def till(device: Device) -> Iterator[Device]:
-    """Return the device with a workload. The shutdown includes the optional handover."""
+    """Return the device with a workload."""
     device.deploy(TILL)
-    device.run("systemctl enable --now edge-leave")
     yield device
     if not device.machine.try_command("touch /root/probe && echo works"):
         device.power_cycle()  # a test has failed, and other files share the device
-    device.run("systemctl disable edge-leave")
     device.delete("till")
 
 

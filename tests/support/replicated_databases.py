@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from node.failover.boot_wait import BOOT_WAIT
+from node.failover.power_cuts import BOOT_RECORD_FILE
 from node.replication.engine.jobs import DATA_FOLDER, STORE_FOLDER
 from tests.support import postgres_image
 from tests.support.labs import Lab, wait
@@ -86,6 +88,15 @@ replicate = {{ every = "10s", failover_after = "{self.failover_after}s", max_lag
 
 def volumes_folder(lab: Lab, node: str) -> Path:
     return lab.machine(node) / "containers" / "volumes"
+
+
+def end_boot_wait(lab: Lab, node: str) -> None:
+    """Restart a device's daemon as if it had booted five minutes earlier."""
+    folder = lab.layout.machine(node).run
+    path = wait(lambda: next(folder.rglob(BOOT_RECORD_FILE.name), None), "the record of the boot")
+    record = json.loads(path.read_text())
+    path.write_text(json.dumps(record | {"started_at": record["started_at"] - BOOT_WAIT}))
+    lab.lab("restart", node)
 
 
 def write_and_sync(standby: str, *databases: Database) -> None:

@@ -297,7 +297,7 @@ def break_device(machine: str, fault: str, name: str | None) -> None:
     damaged-podman   Podman's database is overwritten   `lab wipe`
     blocked-tunnels  WireGuard's UDP port is blocked    `lab heal`
 
-    To reboot a device, run `lab kill` and `lab boot`. The two disk faults need a lab that was
+    To reboot a device, run `lab shutdown` and `lab boot`. The two disk faults need a lab that was
     created with `--profile disk` or `--profile board`.
 
     The machine `proxy` of a lab that was created with `--proxy` has one of these faults at a time,
