@@ -302,7 +302,7 @@ def test_jobs_and_backups_are_made_up_once_without_an_alert(world, morning) -> N
 @one_site
 def test_a_site_without_opening_hours_skips_a_run_after_an_hour(world) -> None:
     job = {"image": SERVICE["image"], "run": {"at": daily_at(world, 10)}} | PER_SITE
-    assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
+    assert deploy(world, {"nightly": job, "web": WEB}) == ExitCode.OK, last_output(world)
     shut_down(world, *world.nodes)
     for node in world.run_for(80 * MINUTE).nodes.values():
         node.boot()
@@ -318,7 +318,7 @@ def test_writing_the_default_late_is_a_change_except_after_the_upgrade(
     with monkeypatch.context() as patch:
         if is_from_last_release:
             commands.sign_without_default_rollout(patch)
-        assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
+        assert deploy(world, {"nightly": job, "web": WEB}) == ExitCode.OK, last_output(world)
     job["run"]["late"] = "1h"
-    assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
+    assert deploy(world, {"nightly": job, "web": WEB}) == ExitCode.OK, last_output(world)
     assert world.hub.state.ledger.deployments["shop"].version == revision
