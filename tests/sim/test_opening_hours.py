@@ -310,15 +310,12 @@ def test_a_site_without_opening_hours_skips_a_run_after_an_hour(world) -> None:
 
 
 @one_site
-@pytest.mark.parametrize(("is_from_last_release", "revision"), [(True, 1), (False, 2)])
-def test_writing_the_default_late_is_a_change_except_after_the_upgrade(
-    world, monkeypatch, is_from_last_release, revision
-) -> None:
+def test_writing_the_default_late_is_a_change_only_with_opening_hours(world) -> None:
     job = {"image": SERVICE["image"], "run": {"at": "0 2 * * *"}} | PER_SITE
-    with monkeypatch.context() as patch:
-        if is_from_last_release:
-            commands.sign_without_default_rollout(patch)
-        assert deploy(world, {"nightly": job, "web": WEB}) == ExitCode.OK, last_output(world)
+    assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
     job["run"]["late"] = "1h"
-    assert deploy(world, {"nightly": job, "web": WEB}) == ExitCode.OK, last_output(world)
-    assert world.hub.state.ledger.deployments["shop"].version == revision
+    assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
+    assert world.hub.state.ledger.deployments["shop"].version == 1
+    set_hours(world, "a", opens_in=600)
+    assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
+    assert world.hub.state.ledger.deployments["shop"].version == 2

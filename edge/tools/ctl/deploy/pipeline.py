@@ -21,6 +21,7 @@ from edge.tools.ctl.deploy.fitting import (
     host_labels,
     plaintext,
     steps,
+    written_late,
 )
 from edge.tools.ctl.deploy.loading.images import ManifestImages
 from edge.tools.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
@@ -123,6 +124,7 @@ def _prepare_manifest(fleet: Fleet, request: DeployRequest) -> tuple[DeployReque
     request = replace(request, ends_fleet_order=True)
     deployed = fleet.snapshot.deployment(request.name)
     kept = changed_defaults.with_deployed_defaults(request, deployed) if deployed else request
+    kept = written_late.restore_default(fleet, kept, deployed) if deployed else kept
     if deployed and equivalence.has_same_workloads(deployed, kept):
         planned, draft = _draft_revision(fleet, kept)
         is_unchanged = same_rollout_settings(deployed.rollout, draft.deployment.rollout)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from msgspec import Struct
 
 from edge.documents import Deployment
-from edge.tools.ctl.deploy.fitting import failover_modes, internal_ports, plaintext, written_late
+from edge.tools.ctl.deploy.fitting import failover_modes, internal_ports, plaintext
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 
 
@@ -31,7 +31,6 @@ CHANGED_DEFAULTS: tuple[ChangedDefault, ...] = (
     ChangedDefault(
         restore=failover_modes.restore_old_modes, describe=failover_modes.describe_pending_modes
     ),
-    ChangedDefault(restore=written_late.restore_default_late, describe=lambda _: ()),
 )
 
 
