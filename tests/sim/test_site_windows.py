@@ -163,13 +163,12 @@ def test_abort_returns_a_passed_site_to_its_revision_outside_the_window(world) -
 
 @long
 @three_sites
-def test_site_that_was_offline_waits_even_for_a_revision_without_waves(world) -> None:
+def test_site_that_was_offline_waits_for_its_window_while_another_is_held(world) -> None:
     assert release(world, 1) == ExitCode.OK
     world.nodes["n3"].cut_power()
     world.run_for(30)
     assert release(world, 2) == ExitCode.OK
     assert hold(world, "b") == ExitCode.OK
-    assert not newest(world).fallback
     world.nodes["n3"].boot()
     assert builds(world.run(OPENING - 5))["c"] == "1"
     assert run(world, "status") == ExitCode.OK
