@@ -5,10 +5,11 @@ from typing import Annotated
 from msgspec import Meta
 
 from edge.model.replication_fields import MAX_UNIT_VOLUMES
-from edge.model.value import Value
+from edge.model.value import Since, Value
 from edge.names import Counter, Name, Seconds, Short, Text
 
 REPORTED_BACKUPS_MAX = 256
+FORMER_REPOSITORIES_MAX = 16
 VolumeNames = Annotated[tuple[Name, ...], Meta(max_length=MAX_UNIT_VOLUMES)]
 
 
@@ -59,3 +60,7 @@ class RestorePermit(Value, frozen=True):
     """The newest backup of any of the volumes; None if no device has reported one."""
     replaces_volumes: bool = False
     """Whether the original was on a revoked device, so that any volumes here are outdated."""
+    former_repositories: Annotated[
+        tuple[Short, ...], Meta(max_length=FORMER_REPOSITORIES_MAX), Since(15)
+    ] = ()
+    """The IDs of the repositories in which a removed site of the same name has its backups."""

@@ -16,6 +16,7 @@ from edge.model import VolumeStatus
 from edge.names import Slot, deployment_of, parts_of, workload_of
 from edge.placement import data_moves, filters, leaders, replicated, volumes
 from edge.trust import Ledger
+from edge.trust.sites import removed_sites
 from edge.util import decoding
 from hub.fleet.backup_records import BackupsByDevice, volume_key
 from hub.fleet.devices import ReceivedReport
@@ -32,6 +33,19 @@ class LossLog(Struct, frozen=True):
     volumes: tuple[LostVolume, ...] = ()
     unrestored: tuple[LostVolume, ...] = ()
     """The volumes that exist only in a backup. They are lost if its table is removed."""
+    retired: frozenset[tuple[str, str]] = frozenset()
+    """The backup records of removed sites, as (device ID, `volume_key`). None may be restored."""
+    retired_devices: frozenset[str] = frozenset()
+    """The IDs of the devices of removed sites."""
+
+    def split_backups(self, backups: BackupsByDevice) -> tuple[BackupsByDevice, BackupsByDevice]:
+        """Return the backup records that count, and those of removed sites."""
+        current = dict(backups)
+        retired = {}
+        for device in {device for device, _ in self.retired} & backups.keys():
+            retired[device] = [e for e in backups[device] if (device, e.volume) in self.retired]
+            current[device] = [e for e in backups[device] if e not in retired[device]]
+        return current, retired
 
     def encode(self) -> dict[str, str]:
         """Return the entry for the database's metadata table."""
@@ -68,19 +82,40 @@ def update_log(
     revoked = set(filter(ledger.is_revoked, reports)) - log.examined if ledger.revocation else set()
     missing = _without_restored(log.unrestored, ledger, reports)
     missing += (e for device in sorted(revoked) for e in _find_losses(device, ledger, reports))
-    unrestored = _with_backup(missing, ledger, backups)
+    unrestored = _with_backup(missing, ledger, log.split_backups(backups)[0])
     reported = (*_find_promotions(reports), *_find_takeovers(reports))
     promotions = {k: v for k, v in reported if k not in log.examined}
     lost = [*log.volumes, *(each for each in missing if each not in unrestored)]
     lost += (loss for losses in promotions.values() for loss in losses)
     current = [each for each in dict.fromkeys(lost) if each.deployment in ledger.deployments]
     current = [each for each in current if not _has_primary_returned(each, reports, online)]
-    updated = LossLog(
+    updated = replace(
+        log,
         examined=log.examined.union(revoked, promotions),
         volumes=tuple(current[-REMEMBERED_MAX:]),
         unrestored=tuple(unrestored)[-REMEMBERED_MAX:],
     )
+    if removed := removed_sites(ledger):
+        updated = _without_sites(updated, removed, ledger, backups)
     return None if updated == log else updated
+
+
+def _without_sites(
+    log: LossLog, sites: Collection[str], ledger: Ledger, backups: BackupsByDevice
+) -> LossLog:
+    """Drop the losses of removed sites, and retire their backups, before a name is used again."""
+
+    def is_removed(name: str, device: str) -> bool:
+        """``name`` is a replica's ID or a `volume_key`. Numbered replicas belong to no site."""
+        _, separator, suffix = parts_of(name)
+        return {"~": suffix, "@": ledger.site_of(device)}.get(separator) in sites
+
+    losses = (*log.volumes, *log.unrestored)
+    ended = {each for each in losses if is_removed(each.slot, ledger.names.get(each.node, ""))}
+    records = ((device, each.volume) for device, kept in backups.items() for each in kept)
+    retired = log.retired.union((device, key) for device, key in records if is_removed(key, device))
+    devices = log.retired_devices.union(e for e in ledger.members if ledger.site_of(e) in sites)
+    return replace(log.without(ended), retired=retired, retired_devices=devices)
 
 
 def losses_by_device(

@@ -69,7 +69,8 @@ class Schedule(Struct, frozen=True, kw_only=True):
 
 
 def take_snapshot(state: HubState, now: float, exported: frozenset[str]) -> SchedulingSnapshot:
-    reports = [each.report for each in state.reports.values()]
+    retired = state.losses.retired_devices
+    reports = [each.report for device, each in state.reports.items() if device not in retired]
     last = state.assignments.values()
     statuses = state.device_statuses(now)
     awaited = offline_sites.awaited_devices(state.assignments, state.reports) - exported
@@ -145,7 +146,7 @@ def run_scheduler(
         voters=ledger.voters,
         handed_over=drains.replicas_drained_by_peers(drain_input, now),
         drain_targets=drains.targets_of_removed_replicas(drain_input, placed.places),
-    )
+    ).without_removed_sites(snapshot.losses or state.losses)
     desired = DesiredPlacement(
         deployments=targets.deployments,
         places=placed.places,

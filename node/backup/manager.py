@@ -4,7 +4,7 @@ Its coroutines await only the `ResticHost`, so the simulator can run them withou
 """
 
 import hashlib
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator
 from contextlib import asynccontextmanager
 
 from msgspec import Struct, json
@@ -17,7 +17,7 @@ from node.backup import restore_choice, timing
 from node.backup.failures import BackupError, BackupProblem, InterruptedRestoreError
 from node.backup.repository import LocalCopy, UnitRepository
 from node.backup.restic import ResticHost
-from node.backup.restore_choice import RestoreChoice, StartEmpty, WaitForBackup
+from node.backup.restore_choice import Restore, RestoreChoice, StartEmpty, WaitForBackup
 from node.backup.snapshots import SHORT_ID_LENGTH, BackupSnapshot, RepositoryListing
 from node.backup.state import BackupStore, BackupTarget
 from node.desired.agent import Agent
@@ -209,12 +209,13 @@ class BackupManager(OptionalService):
         self._update(target, maintenance_problem=problem)
 
     async def find_restore(
-        self, target: BackupTarget, record: BackupRecord | None
+        self, target: BackupTarget, record: BackupRecord | None, former: Collection[str] = ()
     ) -> RestoreChoice:
         """Decide whether a unit whose data no device has is restored, starts empty or waits.
 
         ``record`` is the last backup that the hub knows of, or None. This reads the repository's
         list of snapshots and saves any problem for the status report, but restores nothing.
+        ``former`` has the IDs of the repositories that a removed site of the same name has used.
         """
         repository_id = ""
         problem = None
@@ -224,6 +225,8 @@ class BackupManager(OptionalService):
                 listing = await repository.read_listing(repository_id)
             source = repository.source
             choice = restore_choice.choose_snapshot(listing, source, target.volumes, record)
+            if isinstance(choice, Restore) and repository_id in former:
+                choice = restore_choice.WAIT_FOR_OWN_REPOSITORY
         except BackupError as error:
             address = self._address(target)
             was_opened = bool(repository_id) or address == self._store.get(target).opened_address

@@ -30,6 +30,11 @@ class StartEmpty(Struct, frozen=True):
 
 
 RestoreChoice = Restore | WaitForBackup | StartEmpty
+WAIT_FOR_OWN_REPOSITORY = WaitForBackup(
+    "its repository has the backups of a removed site of the same name; move that repository"
+    " away on the server, or choose with `edgectl volumes promote --empty` or `--from`",
+    "removed-site",
+)
 
 
 def choose_after_error(

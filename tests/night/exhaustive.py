@@ -430,6 +430,12 @@ STORAGE_PARTS = {
         integration("backup_files"),
         ("node/backup", "node/remote/volumes", "edge/tools/ctl/remote", "edge/tools/ctl/dashboard"),
     ),
+    "backup-site-remove": Part(
+        10,
+        "a customer leaves, and a new one gets the site's name",
+        integration("site_remove site_remove_leader"),
+        ("edge/tools/ctl/actions", "edge/tools/ctl/commands/site_remove.py"),
+    ),
     "backup-units": Part(
         15,
         "a backup, a wipe and a restore under systemd",

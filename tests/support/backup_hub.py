@@ -64,6 +64,9 @@ class BackupHub(Fleet):
         self._revoked += (self.devices[node].id,)
         self._sign(builders.revocation(self._next("revocation"), devices=self._revoked))
 
+    def sign_record(self, **changes):
+        self._sign(builders.site_record(self._next("record"), **changes))
+
     def replace(self, node):
         self.revoke(node)
         self.join(node, replaces=node)

@@ -47,6 +47,7 @@ EXAMPLES = {
         "shop/token --from-file token.txt": "for all sites",
         "shop/tls --site rome --from-file tls.pem": "for one",
     },
+    "site remove": {"rome --save-to ~/rome --export": "offboard a customer"},
     "site import": {"sites.csv --dry-run": "the plan", "sites.csv --join-files join": "and tokens"},
     "token create": {
         "--site rome --print-join-command": "one device",

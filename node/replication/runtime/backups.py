@@ -298,8 +298,9 @@ class BackupRunner(Struct):
     async def _restore(self, work: _UnitWork, inputs: UnitInput) -> None:
         permit = inputs.backup.permit
         record = permit.record if permit else None
+        former = permit.former_repositories if permit else ()
         try:
-            choice = await self._manager().find_restore(_target(inputs), record)
+            choice = await self._manager().find_restore(_target(inputs), record, former)
             if isinstance(choice, restore_choice.StartEmpty):
                 text = "found no backup, so its volumes start empty"
                 work.progress = RestoreProgress(text, starts_empty=True)

@@ -150,3 +150,20 @@ def test_a_rollout_does_not_revive_a_removed_replica_of_a_replaced_device():
     assigned = hub.state.assignments[hub.devices["n2"].id].replicas
     assert [each.workload for each in assigned] == ["pg"]
     assert "notes/db@n2" not in {each.slot for each in hub.state.placement.waiting}
+
+
+def test_a_new_site_gets_neither_the_record_nor_the_losses_of_a_removed_one():
+    hub = BackupHub().runs(last=record())
+    for node in list(hub.devices):
+        hub.revoke(node)
+    assert hub.state.losses.unrestored
+    hub.sign_record(is_removed=True)
+    hub.join("n4", issued_at=NOW + 1)
+    hub.sign_record()
+    hub.settle()
+    (permit,) = hub.state.assignments[hub.devices["n4"].id].restores
+    assert (permit.term, permit.record, permit.former_repositories) == (1, None, ("r1",))
+    assert hub.state.losses.unrestored == hub.state.losses.volumes == ()
+    hub.runs("n4", last=record(repository="r2"))
+    hub.replace("n4")
+    assert hub.permits() == {"n4": record(repository="r2")}

@@ -55,7 +55,7 @@ def wipe_devices(fleet: Fleet, names: Collection[str]) -> None:
             reason = "that Tutti did not pull, or that other programs use"
             fleet.ui.print_message(f"warning: {name} keeps the images {reason}: {images}")
     if problems:
-        advice = "nothing was revoked; correct this and run the command again, or omit --wipe"
+        advice = "nothing was revoked; correct this and try again, or revoke it without a wipe"
         raise CommandExit(ExitCode.FAILURE, "\n".join((*problems, advice)))
 
 

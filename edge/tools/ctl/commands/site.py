@@ -22,6 +22,7 @@ from edge.tools.ctl.apply import (
 from edge.tools.ctl.apply.site_keys import FAILURE_TIMEOUT_MIN
 from edge.tools.ctl.commands.site_hours import manage_hours
 from edge.tools.ctl.commands.site_import import import_sites
+from edge.tools.ctl.commands.site_remove import remove_site
 from edge.tools.ctl.failover import initial_voters, voter_status, voters
 from edge.tools.ctl.failover.voter_status import VoterStatus
 from edge.tools.ctl.failover.voters import VoterChangeRequest
@@ -53,6 +54,7 @@ def site() -> None:
 
 site.add_command(import_sites)
 site.add_command(manage_hours)
+site.add_command(remove_site)
 
 
 @site.command("set")

@@ -1,14 +1,16 @@
 """Gives versions to the values that an operator sets, and generates random values.
 
-A generated value is always version 1, and the hub accepts the operators' copies before any device's
-is signed. If a value exists that this machine cannot see, after a race or a restore of the hub, the
-result is a conflict: no device replaces a password that its database was initialised with.
+A generated value is version 1, or the first after the removal of its site. The hub accepts the
+operators' copies before any device's is signed. If a value exists that this machine cannot see,
+after a race or a restore of the hub, the result is a conflict: no device replaces a password that
+its database was initialised with.
 """
 
 import secrets
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
+from edge.documents import Member
 from edge.errors import TrustError
 from edge.secrets import secret_values
 from edge.tools.ctl.fleet.fleet import Fleet
@@ -55,7 +57,7 @@ def generate_unset(fleet: Fleet, names: Collection[str], scope: str) -> list[str
     now = fleet.now()
     keys = sealed.operator_keys(fleet.trusted_keys, scope, now)
     contents = {name: secrets.token_hex(GENERATED_BYTES).encode() for name in unset}
-    values = (_plain_secret(fleet, name, 1, content, scope) for name, content in contents.items())
+    values = next_versions(fleet, contents, scope)
     signer = fleet.operator_key.signer
     if copies := [e for value in values for e in sealed.seal_secret(value, keys, signer, now)]:
         fleet.submit(*copies)
@@ -66,14 +68,30 @@ def generate_unset(fleet: Fleet, names: Collection[str], scope: str) -> list[str
 
 def _require_never_set(fleet: Fleet, names: Collection[str]) -> None:
     reported = (stream for row in fleet.snapshot.nodes() for stream in row.held)
-    streams = (*fleet.ledger.heads, *fleet.store.used_versions, *reported)
-    known = {stream.rpartition("/")[0] for stream in streams}
+    streams = {*fleet.ledger.heads, *reported}
+    known = {each.rpartition("/")[0] for each in streams if not _is_obsolete(fleet, each)}
+    known.update(each.rpartition("/")[0] for each in fleet.store.used_versions)
     if lost := [name for name in names if f"secret/{name}" in known]:
         raise CommandExit(
             ExitCode.FAILURE,
             f"cannot generate {targets.describe_values(lost)}: an earlier value was removed or"
             f" cannot be read, and may still be in use; run `{secret_values.set_command(*lost)}`",
         )
+
+
+def _is_obsolete(fleet: Fleet, stream: str) -> bool:
+    """Return whether a removed copy of a site's or device's value can have no more users.
+
+    A device's copy counts until its join token is revoked too, as by `edgectl site remove`.
+    Otherwise its replacement may restore data that needs the value.
+    """
+    name, _, recipient = stream.removeprefix("secret/").rpartition("/")
+    if name in fleet.ledger.secrets or name == secret_values.secret_of(name):
+        return False
+    revoked = fleet.snapshot.rejected.get(f"member/{recipient}")
+    if revoked and isinstance(revoked.document, Member):
+        return revoked.document.voucher in fleet.ledger.closed
+    return recipient.startswith(sealed.OPERATOR_PREFIX)
 
 
 def _plain_secret(fleet: Fleet, name: str, version: int, content: bytes, scope: str) -> PlainSecret:

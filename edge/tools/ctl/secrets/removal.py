@@ -33,9 +33,14 @@ def devices_with_values(fleet: Fleet) -> dict[str, list[NodeRow]]:
 
 def remaining_values(fleet: Fleet, secret: str, on_devices: Iterable[str]) -> set[str]:
     """Return the names of a secret's values of which a copy is left anywhere."""
-    rejected = map(_value_name, filter(_is_secret, fleet.store.used_versions))
-    names = (*on_devices, *rejected, *fleet.ledger.secrets)
+    names = (*on_devices, *stored_values(fleet))
     return {name for name in names if secret_values.secret_of(name) == secret}
+
+
+def stored_values(fleet: Fleet) -> set[str]:
+    """Return the names of the fetched values that the hub has, even if they cannot be verified."""
+    rejected = map(_value_name, filter(_is_secret, fleet.store.used_versions))
+    return {*rejected, *fleet.ledger.secrets}
 
 
 def build_removals(fleet: Fleet, names: set[str]) -> list[Secret]:
