@@ -49,6 +49,7 @@ lazy from node.boot.install import InstallOptions
 lazy from node.boot.join import EnrolmentIO, UnattendedEnrolment
 lazy from node.bundles.import_command import ImportOptions, import_bundle
 lazy from node.containers import processes
+lazy from node.encryption import disk_key
 lazy from node.lease import guard
 lazy from node.network import forwarding
 
@@ -206,7 +207,9 @@ def _run(options: argparse.Namespace, config: Settings) -> int:
             wipe.run(config)
         device = (_open_unattended if options.unattended else _open_enrolled)(options, config)
         code = daemon.run(device, config, _start_time())
-        if _is_wipe_pending(config):
+        # Under systemd, only a new sandbox can write to Podman's store.
+        is_unlocked = device.is_locked and config.guard != "unit" and disk_key.is_unlocked(config)
+        if is_unlocked or _is_wipe_pending(config):
             _reexec()
         return code
 
@@ -297,7 +300,7 @@ def _reexec() -> NoReturn:
     """Replace this process with a new run of the same command line.
 
     This frees the memory that an enrolment has used. It also starts a requested wipe, which runs
-    before the daemon does.
+    before the daemon does, and the unlocked run of an encrypted device.
     """
     command = [sys.executable, *sys.orig_argv[1:]]
     os.environ[ENROLLED_AT_ENV_VAR] = str(time.clock_gettime(time.CLOCK_BOOTTIME))

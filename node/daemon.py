@@ -9,12 +9,14 @@ import gc
 import os
 import signal
 import sys
+from collections.abc import Coroutine
 from contextlib import suppress
 from random import Random
 
 from edge.errors import StoreError
 from edge.names import Slot
 from edge.runs import dependencies
+from edge.util import files
 from netmesh.mesh import seconds_since_boot
 from node import status
 from node.containers import private_folders
@@ -91,6 +93,10 @@ class _Daemon:
         self.report_due = asyncio.Event()
         self.status_due = asyncio.Event()
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
+        if device.is_locked:
+            device.store.private_folder.mkdir(files.PRIVATE_FOLDER_MODE, exist_ok=True)
+        if device.is_encrypted:  # also for the worker processes
+            os.environ["TMPDIR"] = str(device.store.private_folder)
         self.disks = DiskMonitor(settings)
         self.system_journal = JournalMapping()
         self.hub_time = HubTime(seconds_since_boot)
@@ -102,7 +108,9 @@ class _Daemon:
         private = private_folders.private_folders_from_settings(settings)
         self.private_folders = private
         self.agent.intake.local_check = private.check_deployment_mounts
-        self.runtime = PodmanRuntime(settings.podman, self.host, private, device.decrypt_secrets)
+        self.runtime = PodmanRuntime(
+            settings.podman, self.host, private, device.decrypt_secrets, device.store_guard
+        )
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
         self.network.dns.on_lan_status = self.report_due.set
         self.forwarding = ForwardingGuard(self.agent, settings, seconds_since_boot)
@@ -155,6 +163,8 @@ class _Daemon:
         await self.forwarding.start()
         await self.network.create_nftables_table(self.settings.hooks)
         await self.host_checks.check_at_startup()
+        if self.device.is_locked:
+            self.failover.mesh.withdraw_deferred()  # the addresses of its former containers
         self.reporter.count_start()
         text = f"edge-node started (start {self.reporter.boot_number})"
         self.agent.emit_event("started", self.device.name, text)
@@ -164,19 +174,12 @@ class _Daemon:
                 for each in (
                     self.hub.run(),
                     self.services.run(),
-                    self.reconciler.run(),
-                    self.reconciler.storage.run(),
+                    *self._workload_tasks(network_monitor),
                     self.disks.run(self.agent, self.handle_desired_change, seconds_since_boot),
-                    self.reconciler.core.runs.outputs.run(self.wakeup.request_replan),
                     self.failover.run(self.hub),
-                    self.network.run(),
-                    network_monitor.run(),
                     self.forwarding.run(),
-                    self.functions.run(),
-                    self.host_checks.run(),
                     self.reporter.run(),
                     self.telemetry.run(),
-                    self.custom_metrics.run(),
                     self.renewal.run(),
                     self._housekeeping(),
                     ModuleCopies().install(),
@@ -197,6 +200,25 @@ class _Daemon:
         with suppress(StoreError):  # at worst, the hub gets some events twice
             self.agent.journal.save_last_sent_sequence()
 
+    def _workload_tasks(self, monitor: NetworkMonitor) -> tuple[Coroutine[None, None, None], ...]:
+        """Return the tasks that run containers and route their traffic.
+
+        A locked device has none. Its containers therefore stay unknown, as in the first seconds of
+        any start, and nothing decides that data is missing or an image unused.
+        """
+        if self.device.is_locked:
+            return ()
+        return (
+            self.reconciler.run(),
+            self.reconciler.storage.run(),
+            self.reconciler.core.runs.outputs.run(self.wakeup.request_replan),
+            self.network.run(),
+            monitor.run(),
+            self.functions.run(),
+            self.host_checks.run(),
+            self.custom_metrics.run(),
+        )
+
     async def _wait_for_exit(self, signals: asyncio.Queue[int], started_at: float) -> int:
         """Wait for a signal, prepare the kind of exit that it asks for, and return the signal."""
         await asyncio.sleep(0)  # the first step of each task belongs to the start
@@ -205,7 +227,7 @@ class _Daemon:
         if received == RESTART_SIGNAL and not os.isatty(0):  # Ctrl-C is a stop
             systemd.extend_timeout(restarts.EXIT_TIMEOUT)
             await self.failover.prepare_restart(grace)
-        elif received == signal.SIGPWR:
+        elif received == signal.SIGPWR and not self.device.is_locked:
             await self._stop_in_order(signals)
         return received
 
@@ -292,18 +314,19 @@ class _Daemon:
 
     def _build_host_config(self) -> HostSettings:
         state, run = self.settings.state, self.settings.run
+        private = self.device.store.private_folder
         return HostSettings(
             fleet=self.device.ledger.fleet,
             node=self.device.name,
             architecture=self.agent.facts.architecture,
             secrets=str(run / "secrets"),
-            logs=LogLocations(str(state / "logs"), str(run / "logs")),
+            logs=LogLocations(str(private / "logs"), str(run / "logs")),
             unlimited=self.agent.facts.unlimited,
             metrics_folder=str(state / endpoint.SOCKETS_FOLDER),
             leader_folder=str(state / "leaders"),
             networks=str(state / "network"),
-            files=str(state / "files"),
-            outputs_folder=str(state / "handed"),
+            files=str(private / "files"),
+            outputs_folder=str(private / "handed"),
             is_unit=self.settings.guard == "unit",
             debian=system_file.read_debian_release(),
         )
@@ -373,7 +396,7 @@ class _Daemon:
         )
         return MetricsReporter(
             profile=self.settings.uplink_profile,
-            folder=self.settings.state,
+            folder=self.device.store.private_folder,
             measure=collector.read,
             send=self.hub.send_telemetry,
             is_connected=lambda: self.hub.is_connected,

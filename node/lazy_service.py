@@ -51,14 +51,17 @@ class LazyService[ServiceT: OptionalService]:
         is_needed: Callable[[], bool] = lambda: False,
         has_stored_state: Callable[[], bool] = lambda: False,
         wakes_on: tuple[WakeReason, ...] = (),
+        runs_while_locked: bool = False,
     ) -> None:
         """Only ``create`` may import the service.
 
         ``is_needed`` is checked at each wake-up. ``has_stored_state`` is checked at the first, so
-        that the service can resume or clean up after a restart.
+        that the service can resume or clean up after a restart. A locked device runs only the
+        services with ``runs_while_locked``, which must use no container and no encrypted file.
         """
         self.loaded: ServiceT | None = None
         self.wakes_on = wakes_on
+        self.runs_while_locked = runs_while_locked
         self._create = create
         self._is_needed = is_needed
         self._has_stored_state = has_stored_state

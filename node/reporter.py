@@ -235,6 +235,8 @@ class StatusReporter:
         return await self._daemon.runtime.volumes(self._agent.ledger.site_revisions.values())
 
     async def _read_volumes(self) -> tuple[VolumeStatus, ...] | None:
+        if self._agent.device.is_locked:
+            return None
         observed = self._agent.observed
         secrets = self._agent.device.secret_versions()  # a seed may include secrets
         return await self._volumes.read(

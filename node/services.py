@@ -33,7 +33,7 @@ from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.replication import triggers as replication_triggers
 from node.rollout.update_clock import HubTime
-from node.settings import NETWORK_TRIAL_FILE, PODMAN_ENVIRONMENT_FILE, Settings
+from node.settings import NETWORK_TRIAL_FILE, PODMAN_ENVIRONMENT_FILE, READINGS_FOLDER, Settings
 from node.telemetry.loop import MetricsReporter
 from node.upgrade import triggers as upgrade_triggers
 from node.upgrade.exchange import Exchange
@@ -44,6 +44,7 @@ lazy from node.backup.manager import BackupManager
 lazy from node.backup.podman_host import PodmanResticHost
 lazy from node.bundles.service import BundleService
 lazy from node.busy.service import BusyService
+lazy from node.disk.encryption_monitor import EncryptionMonitor
 lazy from node.floating.service import FloatingAddressService
 lazy from node.images.podman_proxy import PodmanProxyService
 lazy from node.images.sharing.service import SharingService
@@ -114,27 +115,53 @@ class ServiceRegistry:
         """Declare the services. The daemon's loops need not exist yet."""
         agent = daemon.agent
         self._daemon = daemon
+        self._is_locked = agent.device.is_locked
         self._started_at = daemon.clock()
         self._exchange = exchange
         self._updater = UpdaterWatcher(agent, self._exchange, daemon.report_due.set)
         self._checked_documents: object = None
+        staging = agent.device.store.private_folder / bundle_context.STAGING_FOLDER
         self.bundles = LazyService(
             self._create_bundles,
             is_needed=lambda: bundle_context.is_needed(agent, daemon.failover.mesh.view),
-            has_stored_state=(daemon.settings.state / bundle_context.STAGING_FOLDER).exists,
+            has_stored_state=staging.exists,
             wakes_on=("status", "neighbours"),
         )
         self.upgrades = LazyService(
             self._create_upgrades,
             is_needed=self._updater.check_for_upgrade,
             wakes_on=("startup", "status"),
+            runs_while_locked=True,
         )
         self.replication = LazyService(
             self._create_replication,
             is_needed=self._needs_replication,
             has_stored_state=self._has_replication_state,
             wakes_on=("failover",),
+            runs_while_locked=True,
         )
+        self._declare_workload_services(daemon)
+        self.lan_diagnosis = LazyService(
+            self._create_lan_diagnosis,
+            is_needed=self._needs_lan_diagnosis,
+            wakes_on=("status", "timer"),
+            runs_while_locked=True,
+        )
+        self._declare_uplink_services(daemon)
+        self.encryption_monitor = self._declare_encryption_monitor()
+        self.busy = self._declare_busy()
+        self.leader_sockets = self._declare_leader_sockets()
+        self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
+        self.backups = LazyService(self._create_backups)
+        self.calls = LazyService(self._create_call_dispatcher, runs_while_locked=True)
+        self._all: list[LazyService[Any]] = [
+            each
+            for each in vars(self).values()
+            if isinstance(each, LazyService) and (each.runs_while_locked or not self._is_locked)
+        ]
+
+    def _declare_workload_services(self, daemon: DaemonParts) -> None:
+        agent = daemon.agent
         self.log_forwarding = LazyService(
             self._create_log_forwarder,
             is_needed=lambda: any(each.workload.logs_from for each in agent.replicas()),
@@ -157,40 +184,31 @@ class ServiceRegistry:
             is_needed=lambda: any(each.workload.collect for each in agent.replicas()),
             wakes_on=("status", "container-start", "timer"),
         )
-        self.lan_diagnosis = LazyService(
-            self._create_lan_diagnosis,
-            is_needed=self._needs_lan_diagnosis,
-            wakes_on=("status", "timer"),
-        )
-        self._declare_uplink_services(daemon)
-        self.busy = self._declare_busy()
-        self.leader_sockets = self._declare_leader_sockets()
-        self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
-        self.backups = LazyService(self._create_backups)
-        self.calls = LazyService(self._create_call_dispatcher)
-        self._all: list[LazyService[Any]] = [
-            each for each in vars(self).values() if isinstance(each, LazyService)
-        ]
 
     def _declare_uplink_services(self, daemon: DaemonParts) -> None:
         self.hub_time = LazyService(
             self._create_hub_time,
             is_needed=lambda: daemon.hub_time.is_wanted,
             wakes_on=("status", "timer"),
+            runs_while_locked=True,
         )
         self.podman_proxy = LazyService(
             self._create_podman_proxy,
             is_needed=lambda: daemon.agent.device.proxy is not None,
             has_stored_state=(daemon.settings.run / PODMAN_ENVIRONMENT_FILE).exists,
             wakes_on=("startup", "status"),
+            runs_while_locked=True,
         )
         self.proxy_limits = LazyService(
             self._create_proxy_limits,
             is_needed=lambda: daemon.agent.device.proxy is not None,
             wakes_on=("timer",),
+            runs_while_locked=True,
         )
         self.network_trials = LazyService(
-            self._create_network_trials, has_stored_state=self._has_network_trial
+            self._create_network_trials,
+            has_stored_state=self._has_network_trial,
+            runs_while_locked=True,
         )
 
     async def run(self) -> None:
@@ -211,7 +229,7 @@ class ServiceRegistry:
 
     def handle_message(self, device: str, body: bytes) -> bool:
         """Handle a neighbour's message; return False if it is for none of the services."""
-        if body.startswith(SHARING_PREFIX):
+        if body.startswith(SHARING_PREFIX) and not self._is_locked:
             self.sharing.load()
         return any(each.handle_message(device, body) for each in self.loaded())
 
@@ -227,12 +245,12 @@ class ServiceRegistry:
         run = self._daemon.settings.run
         if (run / replication_triggers.PROMOTE_REQUEST_FILE).exists():
             self._create_copy_commands().answer_local_promotion(run)
-        else:
+        elif not self._is_locked:
             self.bundles.load().wake()
 
     def claim_download(self, claim: Claim) -> AbstractAsyncContextManager[Sequence[SourceConfig]]:
         """Implement `ClaimHook`."""
-        if not self._daemon.failover.mesh.view.peers:
+        if self._is_locked or not self._daemon.failover.mesh.view.peers:
             return nullcontext(())
         return self.sharing.load().claim(claim)
 
@@ -247,6 +265,15 @@ class ServiceRegistry:
     def allows_network_fallback(self) -> bool:
         """Return whether a new container may use Podman's network."""
         return not self.upgrades.loaded or self.upgrades.loaded.allows_network_fallback()
+
+    def _declare_encryption_monitor(self) -> LazyService[OptionalService]:
+        daemon = self._daemon
+        return LazyService(
+            lambda: EncryptionMonitor(daemon.agent, daemon.settings, daemon.clock),
+            is_needed=lambda: daemon.agent.device.is_encrypted,
+            wakes_on=("startup", "timer"),
+            runs_while_locked=True,
+        )
 
     def _declare_busy(self) -> LazyService[BusyService]:
         def is_needed() -> bool:
@@ -415,7 +442,7 @@ class ServiceRegistry:
         daemon = self._daemon
         host = PodmanResticHost(
             agent=daemon.agent,
-            api=PodmanApi(daemon.settings.podman),
+            api=PodmanApi(daemon.settings.podman, daemon.agent.device.store_guard),
             runtime=daemon.runtime,
             network=daemon.network,
             host=daemon.host,
@@ -439,8 +466,8 @@ class ServiceRegistry:
         return FloatingAddressService(self._daemon.failover, self._daemon.network)
 
     def _has_readings(self) -> bool:
-        settings = self._daemon.settings
-        return settings.readings_log.exists() or settings.readings_folder.exists()
+        spool = self._daemon.agent.device.store.private_folder / READINGS_FOLDER
+        return self._daemon.settings.readings_log.exists() or spool.exists()
 
     def _create_readings(self) -> ReadingsService:
         daemon = self._daemon

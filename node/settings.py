@@ -28,6 +28,8 @@ UPDATER_FOLDER = "tutti-upgrade"
 ENV_PREFIX = "EDGE_NODE_"
 PODMAN_ENVIRONMENT_FILE = "podman.env"
 """The file in the ``run`` folder that a drop-in makes ``podman.service`` read."""
+READINGS_FOLDER = "readings"
+"""The private folder of the application metrics that the hub has not stored yet."""
 SERIES_MAX_RANGE = (128, 1024)
 """As in `edge.telemetry.series`, which an idle daemon does not import."""
 UplinkType = Literal["lan", "wan", "metered"]
@@ -165,11 +167,6 @@ class Settings:
     def pause_folder(self) -> Path:
         """Return the folder that the replication process locks while it pauses containers."""
         return Path("/run/tutti-replication") if self.guard == "unit" else self.run / "replication"
-
-    @property
-    def readings_folder(self) -> Path:
-        """Return the folder of the application metrics that the hub has not stored yet."""
-        return self.state / "readings"
 
     @property
     def readings_log(self) -> Path:

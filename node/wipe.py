@@ -2,6 +2,9 @@
 
 It runs before the daemon starts, so nothing recreates what it removes, and it resumes after a power
 cut. The device keeps its identity to report the result, but accepts no more documents.
+
+An encrypted device first destroys its key slots, so that a power cut leaves it locked for good. If
+it is locked, its store stays on the disk, where nothing can decrypt it.
 """
 
 import asyncio
@@ -25,6 +28,7 @@ from node.containers.volume_store import EMPTY_IMAGE, VolumeStore
 from node.device import device, systemd
 from node.device.state_files import StateFolder
 from node.device.store import ROOT_FILE, StateStore
+from node.encryption import disk_key, folders
 from node.images.garbage_collection import PULLED_IMAGES_FILE
 from node.network import forwarding
 from node.remote.stream import run_in_background
@@ -43,6 +47,7 @@ KEPT_FILES = (
     WIPE_FILE.name,
     PULLED_IMAGES_FILE.name,  # until the images are gone
     "boot",
+    folders.ENCRYPTED_FOLDER,  # emptied, but a new one would be plain
 )
 KEPT_DOCUMENT_KINDS = frozenset({*kinds.TRUST_LISTS, "voucher", "member", "node"})
 VOLUME_NAME = re.compile(rf"{TUTTI_PREFIX}-[a-z0-9-]+_[a-z0-9-]+(\.\w+)?")
@@ -69,9 +74,11 @@ async def _run_with_watchdog(settings: Settings, status: WipeStatus) -> WipeStat
         for _ in range(PASSES):
             wiper = _Wiper(settings)
             await asyncio.to_thread(wiper.run)
+        wiper.remove_key_from_memory()
     return replace(
         status,
         has_ended=True,
+        has_destroyed_key=wiper.has_destroyed_key,
         problems=tuple(wiper.problems[:LISTED_MAX]),
         other_images=tuple(wiper.other_images[:LISTED_MAX]),
     )
@@ -85,8 +92,19 @@ class _Wiper:
         self._api = PodmanApi(settings.podman)
         self.problems: list[str] = []
         self.other_images: list[str] = []
+        self.has_destroyed_key = False
+        self._has_destroyed_slots = False
 
     def run(self) -> None:
+        settings = self._settings
+        if folders.is_encrypted(settings.state):
+            with self._removing("the disk key"):
+                disk_key.destroy_stored(settings)
+                self._has_destroyed_slots = True
+                if disk_key.is_store_locked(settings):
+                    self._remove_state()
+                    os.sync()
+                    return
         with self._removing("the containers"):
             self._remove_containers()
         with self._removing("the secrets and logs"):
@@ -98,6 +116,12 @@ class _Wiper:
         with self._removing("the images"):
             self._remove_images()
         os.sync()
+
+    def remove_key_from_memory(self) -> None:
+        if self._has_destroyed_slots:
+            with self._removing("the disk key"):
+                disk_key.lock(self._settings)
+                self.has_destroyed_key = True
 
     @contextmanager
     def _removing(self, subject: str) -> Iterator[None]:
@@ -127,6 +151,8 @@ class _Wiper:
                 if re.split(r"[+.]", path.name)[0] not in KEPT_DOCUMENT_KINDS:
                     path.unlink()
         self._empty_folder(settings.state, (*KEPT_FILES, store.documents.name, store.copies.name))
+        if (encrypted := settings.state / folders.ENCRYPTED_FOLDER).exists():
+            self._empty_folder(encrypted, (device.KEYS_FILE,))
         for folder in (settings.run / "secrets", settings.run / "logs"):
             if folder.exists():
                 self._empty_folder(folder)

@@ -22,6 +22,9 @@ class Cause(StrEnum):
     DISK_ERROR = "disk-error"
     HUNG_DISK = "hung-disk"
     HUNG_DAEMON = "hung-daemon"
+    PLAIN_FOLDER = "plain-folder"
+    """A folder of an encrypted device has lost its encryption."""
+    LOCKED = "locked"
     TUNNELS = "tunnels"
     PODMAN = "podman"
     """The only cause with which replicas that still work stay on the device."""
@@ -46,6 +49,20 @@ _TEXTS: dict[str, tuple[str, str]] = {
     Cause.HUNG_DAEMON: (
         "edge-node is blocked, probably by its disk",
         "power-cycle {node} unless it recovers within five minutes",
+    ),
+    Cause.PLAIN_FOLDER: (
+        "it runs nothing, because a folder that must be encrypted is missing or plain",
+        (
+            "undo the change to that folder or to Podman's storage.conf, or reinstall the device"
+            " and run `edgectl node replace {node}`"
+        ),
+    ),
+    Cause.LOCKED: (
+        "its disk is locked",
+        (
+            "nothing was deleted; if {node} is in place, run `edgectl node unlock {node}`;"
+            " if it was stolen, run `edgectl node revoke {node}`"
+        ),
     ),
     Cause.TUNNELS: (
         "its WireGuard tunnels fail, although its neighbours reach each other",
@@ -74,7 +91,7 @@ def describe(cause: str, node: str, detail: str = "") -> DeviceProblem:
 
 def can_save(cause: str) -> bool:
     """Return whether a device can store documents and votes; ``cause`` is "" if it is not sick."""
-    return cause in {"", Cause.PODMAN, Cause.TUNNELS}
+    return cause in {"", Cause.PLAIN_FOLDER, Cause.LOCKED, Cause.PODMAN, Cause.TUNNELS}
 
 
 def find_problem(problems: Iterable[DeviceProblem]) -> DeviceProblem | None:

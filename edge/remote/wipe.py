@@ -22,3 +22,5 @@ class WipeStatus(Struct, frozen=True, kw_only=True):
     """Why some data is still on the device."""
     other_images: tuple[str, ...] = ()
     """The images that stay, because Tutti did not pull them or another program uses them."""
+    has_destroyed_key: bool = False
+    """Whether the device was encrypted, and has erased its key from the disk and from memory."""

@@ -119,7 +119,7 @@ class PodmanResticHost(Struct, kw_only=True):
 
     @property
     def _caches(self) -> Path:
-        return self.agent.device.store.folder / CACHE_FOLDER
+        return self.agent.device.store.private_folder / CACHE_FOLDER
 
     async def _wait_for_image(self, slot: str, helper: Workload) -> Replica:
         replica = Replica(

@@ -21,6 +21,7 @@ from edge.util import files
 from node.bundles.context import STAGING_FOLDER
 from node.bundles.messages import Offer
 from node.device.state_files import StateFile, StateFolder
+from node.encryption import folders
 
 APPLIED_FILE = "applied"
 REPORTS_FOLDER = "bundle-reports"
@@ -57,7 +58,7 @@ class Staging(Struct, frozen=True):
     @property
     def folder(self) -> Path:
         """Return the folder that has the record and the copy."""
-        return self.state / STAGING_FOLDER
+        return folders.private_folder(self.state) / STAGING_FOLDER
 
     def read_record(self) -> ImportRecord | None:
         """Return the last import, or None if there is none or its record is damaged."""

@@ -13,6 +13,7 @@ from edge.errors import StoreError
 from node.containers.podman_api import PodmanApi, PodmanRequest
 
 EXPORT_FOLDER = "/var/tmp"  # noqa: S108 - /tmp may be in memory
+"""The default for ``TMPDIR``, which the daemon of an encrypted device sets."""
 EXPORT_TIMEOUT = 1800.0
 """Seconds to wait for Podman, which writes the whole archive before it responds."""
 
@@ -46,15 +47,16 @@ class LayerStore(NamedTuple):
     def _export(self, image_id: str, digest: str, stack: ExitStack) -> OpenLayer:
         path = f"/images/{image_id.removeprefix('sha256:')}/get"
         request = PodmanRequest("GET", path, {"format": "docker-archive"}, within=EXPORT_TIMEOUT)
+        folder = os.environ.get("TMPDIR", EXPORT_FOLDER)
         try:
-            file = stack.enter_context(tempfile.TemporaryFile(dir=EXPORT_FOLDER))  # noqa: SIM115
+            file = stack.enter_context(tempfile.TemporaryFile(dir=folder))  # noqa: SIM115
             self.api.send_request(request._replace(output=file))
             file.flush()
             file.seek(0)
             with tarfile.open(fileobj=file, mode="r:") as archive:
                 member = archive.getmember(f"{digest.removeprefix('sha256:')}.tar")
         except (OSError, KeyError, tarfile.TarError) as error:
-            raise StoreError(f"cannot export layer {digest} to {EXPORT_FOLDER}: {error}") from error
+            raise StoreError(f"cannot export layer {digest} to {folder}: {error}") from error
 
         def read(offset: int, length: int) -> bytes:
             length = max(0, min(length, member.size - offset))

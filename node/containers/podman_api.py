@@ -25,6 +25,7 @@ from edge.model import MIB
 from edge.util import decoding
 from edge.util.debug_log import debug
 from node.containers import podman_library
+lazy from node.encryption.store_guard import StoreGuard
 
 API_VERSION = "4.0.0"
 """The oldest supported API version; Podman 4.0 and later serve it, including 5.x."""
@@ -105,9 +106,13 @@ The filter uses names, because Podman 4 cannot exclude by label.
 class PodmanApi:
     """A client for one Podman API socket."""
 
-    def __init__(self, url: str) -> None:
-        """Store the URL (``unix:///run/podman/podman.sock``) without connecting."""
+    def __init__(self, url: str, guard: StoreGuard | None = None) -> None:
+        """Store the URL (``unix:///run/podman/podman.sock``) without connecting.
+
+        On an encrypted device, ``guard`` refuses every request while the store is locked or plain.
+        """
         self.url = url
+        self._guard = guard
         self.version = ""
         """Podman's version, according to its last response."""
         self._session: APIClient | None = None
@@ -124,6 +129,8 @@ class PodmanApi:
         Raises `Unreachable` if Podman does not respond, and `RuntimeFailure` for an
         error status. A 404 is an error unless ``missing_is_fine``.
         """
+        if self._guard:
+            self._guard.check(lambda: PodmanApi(self.url).get("/info"))
         response = self._exchange(request)
         is_missing = response.status == HTTP_NOT_FOUND and missing_is_fine
         if response.status >= HTTP_BAD_REQUEST and not is_missing:

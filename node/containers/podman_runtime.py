@@ -66,6 +66,7 @@ lazy from node.containers.config import mounted_files
 lazy from node.containers.host_folders import HostFolders
 lazy from node.containers.layer_store import LayerStore
 lazy from node.containers.volume_seeds import VolumeSeeder
+lazy from node.encryption.store_guard import StoreGuard
 
 STOP_TIMEOUT_MARGIN = 30.0
 """Extra seconds, on top of a container's stop timeout, to wait for Podman to stop it."""
@@ -108,6 +109,7 @@ class PodmanRuntime:
         host: HostSettings,
         private: PrivateFolders | None = None,
         decrypt: DecryptNamedSecrets = lambda _deployment, _names: {},
+        guard: StoreGuard | None = None,
     ) -> None:
         """Set up the runtime; nothing is connected or imported before the first call.
 
@@ -119,7 +121,7 @@ class PodmanRuntime:
         self._registries: Mapping[str, Any] = {}
         self.cgroup_parent = ""
         """The cgroup of new containers; known once Podman has answered `info`."""
-        self._api = PodmanApi(url)
+        self._api = PodmanApi(url, guard)
         self._exits = ExitTracker(self._api)
         self._host = host
         self._ipv6_network = Ipv6Network(api=self._api)

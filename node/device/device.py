@@ -25,6 +25,10 @@ from node.device.store import StateStore
 from node.encryption import folders
 from node.settings import Settings
 lazy from node.encryption import disk_key
+lazy from node.encryption.store_guard import StoreGuard
+
+# Without an alias, a field's annotation would load the import.
+type LazyStoreGuard = StoreGuard
 
 TRUST_ANCHOR_FILE = "anchor"
 MAX_TRUST_ANCHOR_BYTES = 1024  # bytes: a fleet's name and a fingerprint
@@ -51,6 +55,8 @@ class Device(Struct, kw_only=True):
     is_encrypted: bool = False
     is_locked: bool = False
     """Whether an encrypted device lacked its key at the start. This lasts for the whole run."""
+    store_guard: LazyStoreGuard | None = None
+    """Set on an encrypted device."""
 
     @property
     def name(self) -> str:
@@ -161,7 +167,8 @@ def open_device_state(
         raise Damaged(f"cannot use {folder}: {KEYS_FILE} is missing; restore it, or enrol again")
     keys = keys or identity.create(folder / KEYS_FILE, random)
     ledger = Ledger(fleet=fleet, anchor=root, me=keys.device)
-    store = StateStore(folder)
+    scratch = settings.run / folders.LOCKED_RUN_FOLDER
+    store = StateStore(folder, scratch if is_locked else folders.private_folder(folder))
     store.load(ledger)
     return Device(
         identity=keys,
@@ -170,6 +177,7 @@ def open_device_state(
         clock=clock,
         is_encrypted=is_encrypted,
         is_locked=is_locked,
+        store_guard=StoreGuard(settings, is_locked=is_locked) if is_encrypted else None,
     )
 
 

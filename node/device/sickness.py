@@ -206,6 +206,11 @@ class SicknessMonitor(Struct, kw_only=True):
         known = self._symptoms.get(cause, Symptom(since))
         self._symptoms[cause] = Symptom(known.since, known.detail or detail)
 
+    def explain(self, cause: Cause, detail: str) -> None:
+        """Replace the detail of a symptom, if it is present."""
+        if known := self._symptoms.get(cause):
+            self._symptoms[cause] = Symptom(known.since, detail)
+
     def clear(self, cause: Cause) -> None:
         """Record that a symptom has ended."""
         self._symptoms.pop(cause, None)

@@ -34,6 +34,7 @@ MODULES = (
     "edge.events.audit",
     "edge.services.explanations",
     "edge.util.xattrs",
+    "node.containers.podman_stream",
     "node.device.http_messages",
     "node.failover.downtime",
     "node.failover.downtime_exchange",

@@ -17,6 +17,7 @@ from node.containers import container_spec, log_config
 from node.containers.replica import Container, Replica
 from node.containers.stored_volumes import PodmanVolume, VolumeListing
 from node.disk.rules import Consumer, Space
+from node.encryption import folders
 
 STAT_BLOCK_BYTES = 512
 Location = tuple[Consumer, list[Path]]
@@ -37,7 +38,7 @@ def measure_consumers(
     """Return what takes space on the file system of ``disk``. This visits every file."""
     slots = {each.slot for each in replicas} | {each.slot for each in containers}
     writers = _writers_by_source(replicas, containers)
-    locations = [*_host_paths(writers), *_logs(state / "logs", slots)]
+    locations = [*_host_paths(writers), *_logs(folders.private_folder(state) / "logs", slots)]
     if store is not None:
         locations += [*_volumes(store, writers), *_layers(store, slots)]
     device = disk.stat().st_dev

@@ -7,7 +7,7 @@ from pathlib import Path
 from edge.errors import StoreError, TrustError
 from edge.util import files
 from node.encryption import fscrypt
-from node.encryption.folders import ENCRYPTED_FOLDER
+from node.encryption.folders import ENCRYPTED_FOLDER, SLOTS_FILE_NAME
 from node.settings import Settings
 
 KEY_FILE = f"{ENCRYPTED_FOLDER}/disk-key"
@@ -49,6 +49,37 @@ def read(settings: Settings) -> bytes:
         if not _add_if_identical(path.parent, key, fscrypt.key_identifier(path.parent)):
             raise StoreError(f"cannot use {path}: it is damaged")
     return key
+
+
+def is_store_locked(settings: Settings) -> bool:
+    """Return whether Podman's store is encrypted, and the kernel lacks its key."""
+    with _reporting("read the state of", settings.containers):
+        identifier = fscrypt.key_identifier(settings.containers)
+        return identifier is not None and not fscrypt.has_key(settings.containers, identifier)
+
+
+def destroy_stored(settings: Settings) -> None:
+    """Overwrite and remove every slot, so that nothing can unlock the device again.
+
+    The copy of the key goes too. While the device is locked, only that same key could read it.
+    """
+    state = settings.state
+    slots = f"*{SLOTS_FILE_NAME}*"  # with the temporary files of interrupted writes
+    folders = ("", "copies/", "damaged/", "aside/*/", "aside/*/copies/")
+    patterns = (*(each + slots for each in folders), KEY_FILE)
+    with _reporting("destroy the key in", state):
+        for path in [path for pattern in patterns for path in state.glob(pattern)]:
+            if path.is_file() and not path.is_symlink():
+                files.overwrite(path, bytes(path.stat().st_size))
+                files.remove(path)
+
+
+def lock(settings: Settings) -> None:
+    """Erase the key from the kernel's memory. Files that are open stay readable until closed."""
+    for folder in (settings.containers, settings.state / ENCRYPTED_FOLDER):
+        with _reporting("lock", folder):
+            if identifier := fscrypt.key_identifier(folder):
+                fscrypt.remove_key(folder, identifier)
 
 
 def _add_if_identical(folder: Path, key: bytes, identifier: bytes | None) -> bool:

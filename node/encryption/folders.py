@@ -7,6 +7,8 @@ from edge.util import files
 ENCRYPTED_FOLDER = "encrypted"
 ENCRYPTED_FORMAT = 2
 """The format of an encrypted device's state folder. Release 0.6.0 refuses to open it."""
+LOCKED_RUN_FOLDER = "locked"
+"""Within the run folder: what a locked daemon writes, and the unlocked one must not find."""
 SLOTS_FILE_NAME = "unlock.json"
 SLOTS_FILES = (SLOTS_FILE_NAME, f"copies/{SLOTS_FILE_NAME}")
 """The two copies of the key slots, relative to the state folder."""
@@ -20,6 +22,11 @@ def is_encrypted(state: Path) -> bool:
     if (state / ENCRYPTED_FOLDER).exists():
         return True
     return files.read_state_format_version(state) == ENCRYPTED_FORMAT
+
+
+def private_folder(state: Path) -> Path:
+    """Return the folder for the files that contain workloads' data, such as logs."""
+    return state / ENCRYPTED_FOLDER if is_encrypted(state) else state
 
 
 def has_slots(state: Path) -> bool:

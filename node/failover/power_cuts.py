@@ -5,6 +5,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from edge.errors import StoreError
+from edge.model.sickness import Cause
 from edge.names import Slot
 from edge.util.rate_limit import RateLimit, TokenBucket
 from node.desired.agent import Agent
@@ -46,6 +47,8 @@ class PowerCutGuard:
         """Replica ID → the owner whose boot it waits for."""
         self.awaiting_data: dict[Slot, str] = {}
         """Replica ID → why it is not taken over, while the device with its data is unreachable."""
+        self._locked: frozenset[str] = frozenset()
+        """The neighbours that have been locked ever since this boot."""
         if boot := store.run.load(BOOT_RECORD_FILE):
             self._boot = boot
         else:
@@ -65,12 +68,18 @@ class PowerCutGuard:
         return {slot for slot, each in self.history.known.items() if each.has_image_volumes}
 
     def await_neighbours(self, inputs: FailoverInput, now: float) -> FailoverInput:
-        """Return the failover input with the neighbours that may still be booting."""
+        """Return the failover input with the neighbours that may still be booting.
+
+        Those include the ones that this device found locked. When the first device of a site is
+        unlocked, the others follow within seconds, and have the newest data of their replicas.
+        """
         if now >= self._boot.wait_ends_at:
             return inputs
         if (boot := self._boot.with_seen_peers(inputs.view)) != self._boot:
             self._set_boot_record(boot)
-        return replace(inputs, awaited=frozenset(inputs.view.peers.keys() - boot.seen))
+        locked = frozenset(e for e, each in inputs.verdicts.items() if each.cause == Cause.LOCKED)
+        self._locked = locked if now <= boot.started_at + STARTUP_WAIT else locked & self._locked
+        return replace(inputs, awaited=self._locked.union(inputs.view.peers.keys() - boot.seen))
 
     def hold_replicas(self, inputs: FailoverInput) -> FailoverInput:
         """Return the failover input with the replicas that wait for their owner to boot."""

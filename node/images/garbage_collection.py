@@ -45,7 +45,6 @@ class PulledImages:
     """The on-disk record of the images that this daemon pulled."""
 
     def __init__(self, folder: Path) -> None:
-        self.folder = folder
         self._folder = StateFolder(folder)
         self._images: dict[str, tuple[str, ...]] = {}
 
@@ -166,7 +165,7 @@ class ImageCollector(Struct, kw_only=True):
         retained = retention.retained_images(usage, self.architecture, used)
         retained = replace(retained, disk=largest_pull)
         resumable = retention.images_with_resumable_pulls(retained, used, space)
-        partial.prune_partial_downloads(self.pulled.folder, resumable)
+        partial.prune_partial_downloads(self.agent.device.store.private_folder, resumable)
         missing = {each.platform.image_id: each.image for each in pulls if each.key not in present}
         retained = retention.with_pull_inputs(retained, self.pulled.images, missing)
         removal = retention.choose_removal(self.pulled.images, retained, self._idle, space, now)

@@ -51,7 +51,7 @@ class ImagePuller(Struct, kw_only=True):
     """Returns the operator's login and settings for an image's registry."""
     free_space: Callable[[], FreeSpace]
     folder: Path
-    """The state folder, in which partial downloads are kept."""
+    """The private folder, in which partial downloads are kept."""
     pulled: PulledImages
     emit_event: Callable[[str, str, str], None] = lambda *_: None
     """Records an event: kind, subject, text."""

@@ -12,6 +12,7 @@ from edge.telemetry.collect_rules import ReceiptTime
 from edge.telemetry.series import SeriesKey
 from edge.util.units import HOUR
 from node.device.state_files import RunFolder, StateFile, StateFolder
+from node.encryption import folders
 from node.readings.recorder import Reading, Recorder
 from node.readings.store import SPOOL_INTERVAL
 from node.settings import Settings
@@ -28,7 +29,7 @@ class LastValues:
         self._recorder = recorder
         self._uptime = recorder.clock.sources.uptime
         self._run = RunFolder(settings.run)
-        self._disk = StateFolder(settings.state)
+        self._disk = StateFolder(folders.private_folder(settings.state))
         self._values = dict(self._run.load(STATE_FILE) or self._disk.load(STATE_FILE) or ())
         self._has_changes = False
         self._save_at = self._uptime() + SPOOL_INTERVAL

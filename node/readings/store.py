@@ -16,11 +16,12 @@ from edge.telemetry.series import DEFAULT_SERIES_MAX, SeriesKey
 from edge.util import files
 from edge.util.rate_limit import RateLimit, TokenBucket
 from edge.util.units import KIB, MIB, MINUTE
+from node.encryption import folders
 from node.readings import records, windows
 from node.readings.clock import BootTime, ClockSources, ReadingClock, estimate_boot_time
 from node.readings.spool import CORRECTIONS_FILE, ReadingSpool, SpoolPosition
 from node.readings.windows import SeriesWindow, WindowId
-from node.settings import Settings
+from node.settings import READINGS_FOLDER, Settings
 
 SPOOL_INTERVAL = 5 * MINUTE
 """How long closed windows stay in the buffer. Each write costs about 23 kB on ext4."""
@@ -53,7 +54,8 @@ class ReadingStore:
         self.series_max = settings.series_max
         self.write_error = ""
         self._log = settings.readings_log
-        self._shutdown_file = settings.readings_folder / SHUTDOWN_FILE
+        folder = folders.private_folder(settings.state) / READINGS_FOLDER
+        self._shutdown_file = folder / SHUTDOWN_FILE
         self._log_growth = 0
         self._is_log_current = False
         self._spooled_at = -SPOOL_INTERVAL
@@ -64,7 +66,7 @@ class ReadingStore:
         self.utc_offset = header.utc_offset if header else 0
         """That of the site's time zone, from the hub's last answer."""
         cursor = header.cursor if header else (0, 0)
-        self.spool = ReadingSpool(settings.readings_folder, sources.uptime, cursor)
+        self.spool = ReadingSpool(folder, sources.uptime, cursor)
         if header and has_log and header.boot_id == sources.boot_id:
             boot = header.boot
         else:
@@ -81,7 +83,7 @@ class ReadingStore:
             with suppress(StoreError):
                 if not self._protected:
                     files.remove(self._shutdown_file)
-                files.remove_temporary_files(settings.readings_folder)
+                files.remove_temporary_files(self._shutdown_file.parent)
 
     @property
     def buffer_max(self) -> int:

@@ -76,7 +76,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
             image in retention.watched_references(agent.ledger.site_revisions.values())
         ),
         free_space=deps.free_space,
-        folder=settings.state,
+        folder=agent.device.store.private_folder,
         pulled=PulledImages(settings.state),
         emit_event=agent.emit_event,
         on_progress=deps.wakeup.request_replan,
@@ -154,7 +154,7 @@ def _image_collector(deps: ReconcilerDependencies, puller: ImagePuller) -> Image
 def _job_scheduler(deps: ReconcilerDependencies) -> JobScheduler:
     agent = deps.agent
     device = deps.agent.device
-    folder = deps.settings.state / "runs"
+    folder = device.store.private_folder / "runs"
     runs = JobScheduler(
         folder=folder,
         node=device.name,

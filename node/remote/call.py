@@ -182,6 +182,8 @@ class HandlerSpec:
     """The request type if the remote call targets a volume, or else None."""
     filters_by_scope: bool = False
     """Whether any operator may make the call, and sees only the results they may access."""
+    serves_locked: bool = False
+    """Whether the call also works while Podman's store is locked, or lacks its encryption."""
 
 
 def find_container(context: HandlerContext, slot: str) -> Container:

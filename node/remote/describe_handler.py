@@ -30,7 +30,7 @@ async def serve_device_status(call: RemoteCall, stream: CallStream) -> None:
     newest = list(islice(reversed(context.agent.journal.events), request.events))
     report = {
         "status": _without_output(context.status()),
-        "podman": await _podman_state(PodmanApi(context.podman)),
+        "podman": await _podman_state(PodmanApi(context.podman, context.agent.device.store_guard)),
         "tunnels": await context.traffic.tunnel_status(),
         "events": newest[::-1],
     }

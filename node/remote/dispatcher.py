@@ -285,6 +285,8 @@ class CallDispatcher(OptionalService):
         handler = HANDLERS.get(command.call)
         if handler is None:
             raise ConfigError(f"cannot {command.call[:32]}: this device's edge-node is too old")
+        if (guard := context.agent.device.store_guard) and not handler.serves_locked:
+            guard.check()
         container = target = None
         if handler.targets_container:
             container = calls.find_container(context, bodies.target_replica_id(command.body))

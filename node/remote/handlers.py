@@ -70,32 +70,40 @@ HANDLERS: Mapping[str, HandlerSpec] = frozendict(
         "copy-in": HandlerSpec(serve=copy_handler.copy_into_container),
         "copy-out": HandlerSpec(serve=copy_handler.copy_from_container),
         "describe": HandlerSpec(
-            serve=describe_handler.serve_device_status, targets_container=False
+            serve=describe_handler.serve_device_status, targets_container=False, serves_locked=True
         ),
         "exec": HandlerSpec(serve=exec_handler.serve),
         "image-out": HandlerSpec(
             serve=image_handler.send_image, targets_container=False, filters_by_scope=True
         ),
         "journal": HandlerSpec(
-            serve=journal_handler.serve, targets_container=False, targets_host=True
+            serve=journal_handler.serve,
+            targets_container=False,
+            targets_host=True,
+            serves_locked=True,
         ),
         "log": HandlerSpec(serve=logs_handler.serve_replica_log),
         "logs": HandlerSpec(serve=logs_handler.serve_device_logs, targets_container=False),
         "network-trial": HandlerSpec(
-            serve=_network_trial, targets_container=False, targets_host=True
+            serve=_network_trial, targets_container=False, targets_host=True, serves_locked=True
         ),
         "network-check": HandlerSpec(
-            serve=_network_trial, targets_container=False, targets_host=True
+            serve=_network_trial, targets_container=False, targets_host=True, serves_locked=True
         ),
         "port-forward": HandlerSpec(serve=port_forward_handler.serve),
         "reach": HandlerSpec(serve=ping_handler.serve_connectivity_test),
-        "reboot": HandlerSpec(serve=_reboot, targets_container=False, targets_host=True),
+        "reboot": HandlerSpec(
+            serve=_reboot, targets_container=False, targets_host=True, serves_locked=True
+        ),
         "restart": HandlerSpec(serve=restart_handler.serve),
         "run": HandlerSpec(
             serve=job_handler.serve_job_run, targets_container=False, targets_job=True
         ),
         "ssh": HandlerSpec(
-            serve=port_forward_handler.serve_ssh, targets_container=False, targets_host=True
+            serve=port_forward_handler.serve_ssh,
+            targets_container=False,
+            targets_host=True,
+            serves_locked=True,
         ),
         "volume-backup": HandlerSpec(
             serve=volume_copy.back_up_volume, targets_container=False, volume=BackUpVolumeRequest
@@ -152,7 +160,7 @@ HANDLERS: Mapping[str, HandlerSpec] = frozendict(
         "volumes": HandlerSpec(
             serve=volume_listing.list_volumes, targets_container=False, filters_by_scope=True
         ),
-        "wipe": HandlerSpec(serve=wipe_handler.serve, targets_container=False),
+        "wipe": HandlerSpec(serve=wipe_handler.serve, targets_container=False, serves_locked=True),
     }
 )
 """The handler of each remote call, by the call's name."""

@@ -109,12 +109,12 @@ async def test_posts_are_delivered_after_a_restart_without_their_deployment(tmp_
         skipped = 400.0
         service = start_service()
         service.wake()
-        assert list(settings.readings_folder.glob("*.segment"))
+        assert list((settings.state / "readings").glob("*.segment"))
         async with asyncio.TaskGroup() as group:
             task = group.create_task(service.run())
             assert await acknowledge() == {}
             stored = await acknowledge()
-            await eventually(lambda: not list(settings.readings_folder.glob("*.segment")))
+            await eventually(lambda: not list((settings.state / "readings").glob("*.segment")))
             task.cancel()
     assert len(stored) == 128
     assert stored["web/web.1", "s0", "t"] == 0.0004

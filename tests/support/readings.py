@@ -164,7 +164,7 @@ class SensorDevice:
 
     @property
     def segments(self) -> list[Path]:
-        return sorted(self.settings.readings_folder.glob("*.segment"))
+        return sorted((self.settings.state / "readings").glob("*.segment"))
 
     async def run(self, seconds: float, series: int = 0, step: int = 10) -> None:
         """Let time pass, with one reading of each series and one upload in each step."""

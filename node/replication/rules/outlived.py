@@ -85,5 +85,6 @@ def awaited_standby(inputs: UnitInput, record: UnitRecord) -> str:
     """
     if inputs.settings is None or inputs.failover != "available":
         return ""
-    standbys = inputs.awaited.intersection(record.standbys)
+    absent = inputs.awaited - inputs.reachable  # a locked standby announces its role
+    standbys = absent.intersection(record.standbys)
     return min(standbys.difference(record.history.outlived), default="")

@@ -96,10 +96,10 @@ class PodmanVolumes:
     """Podman's volumes, with a cached listing. Coroutines raise `EdgeError`."""
 
     def __init__(
-        self, url: str, activity: Callable[[], object], on_change: Callable[[], None]
+        self, api: PodmanApi, activity: Callable[[], object], on_change: Callable[[], None]
     ) -> None:
         """``activity`` returns a value that changes whenever containers do."""
-        self._api = PodmanApi(url)
+        self._api = api
         self._activity = activity
         self._on_change = on_change
         self._store = VolumeStore(self._api)

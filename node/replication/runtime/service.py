@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, TemporaryError
 from edge.model import ReplicaStatus
 from edge.placement.volumes import named_volumes
+from node.containers.podman_api import PodmanApi
 from node.containers.stored_volumes import StoredVolume
 from node.failover.loop import FailoverLoop
 from node.lazy_service import OptionalService
@@ -72,7 +73,8 @@ class ReplicationService(OptionalService):
         self._times = CopyTimes(loop.store.disk, loop.store.run)
         self._on_volumes_changed = on_volumes_changed
         self._process = ReplicationProcess(settings.pause_folder, is_unit=settings.guard == "unit")
-        self.volumes = PodmanVolumes(settings.podman, self._container_ids, loop.wakeup.set)
+        api = PodmanApi(settings.podman, loop.agent.device.store_guard)
+        self.volumes = PodmanVolumes(api, self._container_ids, loop.wakeup.set)
         self._tasks: set[asyncio.Task[None]] = set()
         self._handshakes = 0
         self._sockets: dict[str, list[socket.socket]] = {}
