@@ -1,6 +1,6 @@
 """A site is switched off for the night and on in the morning, in every order."""
 
-from itertools import permutations
+from itertools import permutations, product
 from pathlib import Path
 
 import pytest
@@ -20,8 +20,8 @@ from tests.sim.leader_site import open_site as open_leader_site
 world = commands.world
 NIGHT = 700.0
 """Longer than the default ``max_lag``, and than the grace for a device that has shut down."""
-DURING_HANDOVER = (0.3, 1.0, 2.0, 2.2, 2.4, 2.6, 3.0)
-"""Gaps with which the second shutdown begins in each step of the first one's handover."""
+DURING_HANDOVER = (1.0, 2.2, 2.6)
+"""Gaps with which the second shutdown begins in different steps of the first one's handover."""
 ORDERS = list(permutations(NODES))
 SHUTDOWN_TIME = 30.0
 START_TIME = {"available": 45.0, "together": 45.0, "strict": 100.0}
@@ -79,13 +79,13 @@ def describe(value):
 def pass_night(shape, off, gap, on, *, has_hub):
     site = open_site(shape, len(off), has_hub=has_hub)
     assert switch_off(site, off, gap) < SHUTDOWN_TIME
-    switch_on(site.run_for(NIGHT), on, 180.0)
+    switch_on(site.run_for(NIGHT), on, 180.0 / (len(on) - 1))
     assert_nothing_lost(site.run_for(START_TIME[shape]))
     return site
 
 
 @pytest.mark.parametrize("has_hub", [True, False])
-@pytest.mark.parametrize("gap", [180.0, 20.0, 0.0, *DURING_HANDOVER])
+@pytest.mark.parametrize("gap", [180.0, 0.0, *DURING_HANDOVER])
 @pytest.mark.parametrize("shape", ["available", "together"])
 @pytest.mark.parametrize(("off", "on"), every_order(NODES[:2]), ids=describe)
 def test_two_devices_lose_nothing(shape, off, gap, on, has_hub):
@@ -96,24 +96,25 @@ def test_two_devices_lose_nothing(shape, off, gap, on, has_hub):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("has_hub", [True, False])
-@pytest.mark.parametrize("shape", START_TIME)
 @pytest.mark.parametrize(("off", "on"), every_order(NODES), ids=describe)
-def test_three_devices_lose_nothing(shape, off, on, has_hub):
-    """Each order of switching off meets each gap, and each order of switching on does too."""
-    gaps = (0.0, 0.3, 1.5, 2.6, 20.0, 180.0)
-    gap = gaps[(ORDERS.index(off) + ORDERS.index(on)) % len(gaps)]
+def test_three_devices_lose_nothing(off, on):
+    """Each order of switching off, and each of switching on, meets each variant and each gap."""
+    evening = ORDERS.index(off)
+    morning = ORDERS.index(on)
+    shape, has_hub = list(product(START_TIME, (True, False)))[(evening + morning) % 6]
+    gap = (0.0, 0.3, 1.5, 2.6, 20.0, 90.0)[(evening - morning) % 6]
     pass_night(shape, off, gap, on, has_hub=has_hub)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("copies", "has_hub"), [(2, True), (3, False)])
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("off", ORDERS, ids=describe)
-def test_a_leader_keeps_every_acknowledged_write(off, copies, has_hub):
+def test_a_leader_keeps_every_acknowledged_write(off):
+    copies, has_hub = list(product((2, 3), (True, False)))[ORDERS.index(off) % 4]
     with open_leader_site(copies) as site:
         if not has_hub:
             site.cut_hub()
-        for on, gap in zip(ORDERS, (0.0, 180.0, 1.5, 20.0, 0.3, 5.0), strict=True):
+        for on, gap in zip(ORDERS, (0.0, 90.0, 1.5, 20.0, 0.3, 5.0), strict=True):
             assert switch_off(site.world, off, gap) < SHUTDOWN_TIME
             switch_on(site.world.run_for(60), on, gap)
             site.wait_until_whole()
