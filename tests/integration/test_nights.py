@@ -116,6 +116,7 @@ def test_night_raises_no_alert_and_loses_nothing(database: LoadedDatabase, night
     in_turn(lambda node: shut_down(lab, node), devices[first_off], off_gap)
     wait(lambda: {e["state"] for e in lab.rows("get", "nodes")} == {"closed"}, "the closing")
     lab.edgectl("status")
+    assert '"is_shut_down": true' in lab.edgectl("describe", "node", "n1", "-o", "json").stdout
     time.sleep(max(0.0, opening - time.time()))
     in_turn(lambda node: lab.lab("boot", node), devices[first_on], on_gap)
     booted_at = time.monotonic()
