@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
 
+from edge.encryption import unlockers
 from edge.errors import ConfigError
 from edge.trust.authority import TIMESTAMP_MAX
 from edge.util import files
@@ -18,7 +19,7 @@ from hub.broker import mosquitto_config
 from hub.broker.hub_client import BROKER_FOLDER
 from hub.container import commands as container_commands
 from hub.intake import adoption
-from hub.keys import identity
+from hub.keys import identity, retired_keys
 from hub.settings import Settings
 from hub.store import backup, connect, credentials, database_thread, state
 from hub.store.database import Database
@@ -45,6 +46,9 @@ def replace_keys(config: Settings, hosts: Sequence[str], code: str, now: float) 
             undo_backup.write_undo_backup(config, UNDO_FILE)
         key = identity.begin_rekey(folder)
         hub_state = state.load_state(key.public, snapshot)
+        if unlockers.encrypted_devices(hub_state.ledger):
+            old_key = identity.read_signing_key(folder / identity.HUB_KEY_FILE)
+            retired_keys.save(folder, (*retired_keys.load(folder), old_key))
         batch = credentials.revoke_read_credentials(hub_state, snapshot.meta, now, "rekey")
         meta = {
             connect.OWNER_META_KEY: key.public,

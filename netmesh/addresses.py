@@ -15,6 +15,8 @@ IP_VERSION_6 = 6
 CONTAINER_VM_INTERFACE_KINDS = frozenset({"veth", "tun"})
 """Kinds of bridge ports that lead to containers and virtual machines."""
 TUNNEL_KINDS = frozenset({"wireguard", "ipip", "sit", "gre", "vti", "xfrm"})
+LAN_KINDS = frozenset({"", "bond", "bridge", "dsa", "ipvlan", "macvlan", "team", "veth", "vlan"})
+"""The kinds of interface that lead to a physical network. A VPN can emulate Ethernet too."""
 
 
 class InterfaceRole(IntEnum):
@@ -104,6 +106,23 @@ def connected_lan_addresses(state: NetworkState) -> tuple[InterfaceAddress, ...]
     }
     usable = (each for each in state.addresses if is_usable_by_peers(each.address))
     return tuple(each for each in usable if each.interface in connected)
+
+
+def is_on_same_lan(state: NetworkState, local: str, remote: str) -> bool:
+    """Return whether a connection comes from another machine in the subnet of a LAN interface."""
+    physical = {each.index for each in state.interfaces if each.kind in LAN_KINDS}
+    lan = [each for each in connected_lan_addresses(state) if each.interface in physical]
+    subnets = (ipaddress.ip_network((each.address, each.prefix), strict=False) for each in lan)
+    is_own = any(each.address == remote for each in (*state.addresses, *state.floating))
+    if is_own or not any(each.address == local for each in lan):
+        return False
+    return any(ipaddress.ip_address(remote) in each for each in subnets)
+
+
+def vpn_addresses(state: NetworkState) -> frozenset[str]:
+    """Return this machine's addresses in tunnels and VPNs. A modem is neither."""
+    tunnels = {each.index for each in state.interfaces if each.kind in {*TUNNEL_KINDS, "tun"}}
+    return frozenset(each.address for each in state.addresses if each.interface in tunnels)
 
 
 def best_address_on_interface(state: NetworkState, address: str) -> str:

@@ -52,6 +52,8 @@ class UnlockReply(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """From the hub: the caller's address."""
     is_shared: bool | None = None
     """From the hub: whether another site has that address; None if it cannot know yet."""
+    hub_addresses: tuple[Short, ...] = ()
+    """From the hub: the public addresses of its host names."""
 
 
 class Requester:

@@ -14,7 +14,6 @@ from edge import sealing
 from edge.errors import TrustError
 from edge.util import decoding
 
-SLOT_FILE_NAME = "unlock.json"
 SLOT_FILE_MAX_BYTES = 256 * 1024  # a slot takes about 700 bytes
 BOX_PREFIX = b"tutti key slot 1\n"
 """Begins the plaintext of a box. No other sealed data does, so unlockers reveal nothing else."""
@@ -55,7 +54,7 @@ class BoxContent(Struct, frozen=True, kw_only=True):
 
 
 class SlotFile(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The content of `SLOT_FILE_NAME`."""
+    """The content of ``unlock.json``."""
 
     slots: tuple[KeySlot, ...] = ()
     address: str = ""
@@ -80,11 +79,12 @@ def create_slot(disk_key: bytes, device: str, unlocker: Unlocker) -> KeySlot:
 
 
 def update_slots(
-    slots: Iterable[KeySlot], unlockers: Iterable[Unlocker], disk_key: bytes, device: str
-) -> tuple[KeySlot, ...]:
-    """Return one slot for each of ``unlockers``, and reuse those that exist."""
-    existing = {each.unlocker: each for each in slots}
-    return tuple(existing.get(each) or create_slot(disk_key, device, each) for each in unlockers)
+    stored: SlotFile, unlockers: Iterable[Unlocker], disk_key: bytes, device: str
+) -> SlotFile:
+    """Return a slot file with one slot for each of ``unlockers``; existing slots are reused."""
+    existing = {each.unlocker: each for each in stored.slots}
+    slots = (existing.get(each) or create_slot(disk_key, device, each) for each in unlockers)
+    return msgspec.structs.replace(stored, slots=tuple(slots))
 
 
 def open_box(box: bytes, key: sealing.Opener) -> BoxContent:

@@ -7,7 +7,7 @@ default a device makes no slot for a key that can be stolen with it.
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from edge import sealing
 from edge.documents import Trust
@@ -18,6 +18,8 @@ from edge.trust import Ledger, authority, secrets
 
 NEIGHBOUR_SLOTS_MAX = 16
 """Keeps the rehearsals at a large site from growing with the square of its size."""
+ADDRESS_CHECK_INTERVAL = 6 * 3600.0
+"""Seconds between a device's rehearsals with the hub, unless it reconnects earlier."""
 ROOT_KEY_NAME = "root key"
 IPV6_LAN_BITS = 64
 IPV6_SITE_BITS = 48
@@ -45,7 +47,13 @@ class HubRoute(Struct, frozen=True, kw_only=True):
     """The subnets of the device's interfaces."""
     is_portable: bool = False
     """Whether the route leads through a proxy or VPN that also works from elsewhere."""
-    is_shared: bool = False
+    is_shared: bool | None = False
+    """Whether another site has that address; None if the hub has not run long enough to know."""
+
+
+def encrypted_devices(ledger: Ledger) -> list[str]:
+    """Return the IDs of the encrypted devices, including revoked ones."""
+    return [e for e in ledger.members if labels.is_encrypted(labels.signed_labels(ledger, e))]
 
 
 def site_address(address: str) -> str:
@@ -82,10 +90,24 @@ def find_hub_problem(route: HubRoute, own_labels: Mapping[str, str]) -> Reason |
     return Reason.SHARED_ADDRESS if route.is_shared else None
 
 
+def record_route(stored: SlotFile, route: HubRoute, own_labels: Mapping[str, str]) -> SlotFile:
+    """Return a slot file with a route's address and verdict, for `choose_unlockers`."""
+    problem = find_hub_problem(route, own_labels)
+    if problem == Reason.PROXY and stored.of_kind("hub"):
+        return stored  # a fallback route must not cost the slot for the usual one
+    was_shared = (stored.address, stored.hub_problem) == (route.address, Reason.SHARED_ADDRESS)
+    if was_shared and not problem and route.is_shared is None:
+        return stored
+    return structs.replace(stored, address=route.address, hub_problem=problem or "")
+
+
 def choose_unlockers(
-    ledger: Ledger, trust: Trust, own_labels: Mapping[str, str], stored: SlotFile
+    ledger: Ledger, own_labels: Mapping[str, str], stored: SlotFile
 ) -> tuple[Unlocker, ...]:
     """Return the unlockers of the device ``ledger.me``, given its last address check."""
+    trust = ledger.trust
+    if trust is None or ledger.is_hidden("trust"):
+        return tuple(each.unlocker for each in stored.slots)  # a damaged file removes nobody
     unlockers = [*_operators(trust, stored.address), *_neighbours(ledger, own_labels)]
     if stored.address and not stored.hub_problem:
         address = "" if labels.unlocks_from_anywhere(own_labels) else stored.address

@@ -89,6 +89,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "kept": EventKind(
         "device", "Two devices ran the same replica; this device's instance keeps running."
     ),
+    "key-released": EventKind("hub", "The hub let an encrypted device unlock its disk."),
     "leadership": EventKind("hub", "A hub became leader or follower, or stopped responding."),
     "leaving": EventKind(
         "device", "A device is moving its replicas to other devices before it shuts down."

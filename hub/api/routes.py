@@ -38,6 +38,7 @@ from hub.api.polling import DevicePaginator, LongPoller
 from hub.api.series_routes import SeriesRoutes
 from hub.api.session_routes import SessionRoutes
 from hub.api.time_zone_routes import TimeZoneRoutes
+from hub.api.unlock_routes import UnlockRoutes
 from hub.fleet.rate_limits import ResourceQuota
 from hub.intake.writer import StateWriter
 from hub.integrations import asyncapi
@@ -93,6 +94,7 @@ class Api:
         self.losses = LossRoutes(writer)
         self.series = SeriesRoutes(writer)
         self.time_zones = TimeZoneRoutes(writer)
+        self.unlocking = UnlockRoutes(writer, self.guard, bodies)
         self.metrics = MetricsRoutes(writer, info.version, self.guard.admit)
         self.app = Starlette(
             exception_handlers={
@@ -158,5 +160,6 @@ ROUTE_GROUPS = (
     RemoteCallRoutes,
     SeriesRoutes,
     TimeZoneRoutes,
+    UnlockRoutes,
 )
 """The classes with handlers. `Api` has an instance of each as an attribute."""

@@ -20,7 +20,7 @@ from pathlib import Path
 from edge import sealing
 from edge.errors import ConfigError, StoreError
 from edge.util import files
-from hub.keys import identity, links
+from hub.keys import identity, links, retired_keys
 from hub.settings import Settings
 from hub.store import connect, credentials, database_thread, state
 from hub.store.connect import DB_IN_USE, DB_STATUS_META_KEY, OWNER_META_KEY
@@ -30,7 +30,13 @@ from hub.store.engines.sqlite import BUSY_TIMEOUT_MS
 
 FILES_TABLE = "files"
 CREATE_FILES_TABLE = f"CREATE TABLE {FILES_TABLE} (name TEXT PRIMARY KEY, content BLOB NOT NULL)"
-BACKED_UP_FILES = (*identity.IDENTITY_FILES, "hub.toml", "alerts.toml", connect.PGPASS_FILE)
+BACKED_UP_FILES = (
+    *identity.IDENTITY_FILES,
+    retired_keys.RETIRED_KEYS_FILE,
+    "hub.toml",
+    "alerts.toml",
+    connect.PGPASS_FILE,
+)
 """The files in the state folder that are backed up with the database."""
 FILE_MAX_BYTES = 1024 * 1024
 """Well above the hub's own limits: it keeps running with an alerts.toml that is too large."""

@@ -4,7 +4,7 @@ The mesh runs in its own thread; its callbacks are handed over to the event loop
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
@@ -74,6 +74,8 @@ class FailoverService:
     """Called when the neighbours' state or gossip changes."""
     can_hand_over_address: Callable[[], bool] = lambda: False
     """Returns whether this device has the floating address, and a neighbour can take it."""
+    find_unlock_blocker: Callable[[], Awaitable[str]] | None = None
+    """On an encrypted device: returns why it would stay locked after a reboot, or ""."""
     relayed_bytes: int = 0
     """The mesh traffic to and from the broker since the daemon started."""
     _loop: asyncio.AbstractEventLoop = field(init=False)

@@ -70,7 +70,10 @@ class Coordinator(Struct, kw_only=True):
         self._step()
         if reboots:
             own = own or self._copies_blocker()
-        return own or self._site_blocker() or self._respread_blocker()
+        blocker = own or self._site_blocker() or self._respread_blocker()
+        if reboots and not blocker and self.failover.find_unlock_blocker:
+            return await self.failover.find_unlock_blocker()
+        return blocker
 
     async def begin(self, *, reboots: bool, seconds: float) -> str:
         """Prepare to go down for at most ``seconds``; return "", or why it cannot go now.

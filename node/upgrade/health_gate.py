@@ -27,6 +27,8 @@ def find_regression(baseline: Health, health: Health | None, now: float) -> Regr
     """Return how the device is worse off than at ``baseline``; ``now`` is seconds since boot."""
     if health is None or now - health.written_at > HEALTH_MAX_AGE:
         return Regression("edge-node is not running or does not respond")
+    if health.is_locked:  # its unlockers may be offline
+        return Regression("the encrypted disk is still locked", is_local=False)
     if health.problem and not baseline.problem:
         return Regression(health.problem)
     if baseline.is_hub_proxy and not health.is_hub_proxy:

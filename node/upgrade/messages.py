@@ -39,6 +39,7 @@ class Health(Struct, frozen=True, kw_only=True):
     """Online neighbour, or any other site → whether its tunnel works. Empty before Tutti 0.5.0."""
     syncs: dict[str, bool] = {}
     """Replicated volume → whether it syncs with an online neighbour. Empty likewise."""
+    is_locked: bool = False
 
 
 class Request(Struct, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ Every step is idempotent, and their order makes an interruption harmless:
 - The fleet's signed list of keys (the trust document) is fetched over an unverified connection, and
   checked against the root key fingerprint in the join file.
 - Only then is the hub's certificate verified, against the CA in that document.
+- An encrypted device stores its key slots before the hub learns of it.
 - The device's enrolment record is the same on every attempt.
 - The certificate, join token and enrolment record are stored once the hub has accepted them.
 """
@@ -28,6 +29,7 @@ from edge.web.proxy_setting import ProxySetting
 from node.device.device import Device
 from node.uplink import hub_discovery
 from node.uplink.https import HubApi
+lazy from node.uplink import hub_slot
 
 INVALID_NAME_CHARACTER = re.compile(r"[^a-z0-9-]")
 CERTIFICATE_SERIAL_FILE = "certificate.serial"
@@ -99,6 +101,8 @@ def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
     voucher = _verify_voucher(device, join, hub)
     replaced = voucher.document.replaces if isinstance(voucher.document, Voucher) else ""
     document = _sign_member(device, join, voucher, replaced or name)
+    if device.is_encrypted and isinstance(voucher.document, Voucher):
+        hub_slot.store_first_slots(device, hub, voucher.document)
     try:
         certificate = hub.submit(document)
     except RequestError as error:

@@ -23,6 +23,7 @@ from edge.util.debug_log import debug
 from edge.web import addresses, client
 from edge.web.client import HttpConnection
 from edge.web.proxy_setting import ProxySetting
+lazy from edge.encryption.protocol import UnlockReply, UnlockRequest
 lazy from edge.web import tunnel
 
 IDLE_TIMEOUT = 10.0
@@ -80,7 +81,7 @@ class HubApi:
         self._name = name or self._host
         self._context = context
         self._check_certificate = check_certificate
-        self._proxy = proxy if proxy and proxy.is_used_for(self._host, self._port) else None
+        self.proxy = proxy if proxy and proxy.is_used_for(self._host, self._port) else None
 
     def fetch_trusted_key_lists(self, since: int) -> tuple[bytes, ...]:
         """Return the versions of the fleet's signed key list after ``since``, oldest first."""
@@ -109,6 +110,14 @@ class HubApi:
         reply = self._request("POST", "/v1/documents", envelope.bundle([token]))
         return next((each.envelope.encode() for each in _decode(reply.body).results), b"")
 
+    def request_unlock(self, request: UnlockRequest) -> UnlockReply:
+        """Send an encrypted device's unlock request; a refusal is part of the reply."""
+        reply = self._request("POST", "/v1/unlock", msgspec.json.encode(request))
+        if reply.status != HTTPStatus.OK:
+            raise _request_error(reply, f"cannot use {self.url} for an encrypted device")
+        problem = f"cannot read the reply of {self.url}"
+        return decoding.decode(reply.body, UnlockReply, problem, raises=WireError)
+
     def submit(self, *documents: bytes, certificate: str = "") -> str:
         """Submit signed documents to the hub; return the TLS certificate issued for the last.
 
@@ -134,8 +143,8 @@ class HubApi:
 
         network_errors = client.translate_network_errors(f"cannot reach the hub at {self.url}")
         with network_errors, client.translate_certificate_errors(self.url):
-            if self._proxy is not None:
-                return self._request_through(self._proxy, method, path, body, headers or {})
+            if self.proxy is not None:
+                return self._request_through(self.proxy, method, path, body, headers or {})
             *others, last = addresses.resolve(self._host, self._port)
             for address in others:  # a frozen hub accepts connections but never responds
                 try:

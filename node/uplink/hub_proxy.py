@@ -4,7 +4,8 @@ The mesh's port number forwards to the hub, and the next port to the broker; no 
 destination is possible. TLS is end to end, so the proxy sees no content, and the client
 still verifies the hub's certificate.
 
-A connection to the mesh's port that does not begin with TLS is for image sharing or replication.
+A connection to the mesh's port that does not begin with TLS is for image sharing, replication or
+unlocking.
 """
 
 import asyncio
@@ -16,11 +17,14 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from edge.documents import HubSite
+from edge.encryption import labels
 from edge.errors import Unreachable
 from edge.mqtt import dial
 from edge.trust import shared_port
+from netmesh import addresses, netlink
 from node.desired.agent import Agent
 from node.uplink import https, hub_connection
+lazy from edge.encryption import unlockers
 
 MAX_CONNECTIONS = 128
 """The most proxied connections: two per neighbour, if only this device has an uplink."""
@@ -89,13 +93,29 @@ class HubProxy(Struct, kw_only=True):
                 await self.accept_non_tls(first, reader, writer.get_extra_info("socket").fileno())
                 return
         trust = self.agent.ledger.trust
-        if trust is not None and trust.hubs:
+        if trust is not None and trust.hubs and self._may_use_site_address(writer):
             proxy = self.agent.device.proxy
             routes = shared_port.routes(trust.hubs, has_proxy=proxy is not None)
             if target is not _hub:  # an older neighbour's MQTT cannot use the shared port
                 routes = tuple(sorted(routes, key=shared_port.is_shared))
             targets = [dial.DialTarget(*target(each), proxy=proxy) for each in routes]
             await _forward(reader, writer, targets, first)
+
+    def _may_use_site_address(self, client: asyncio.StreamWriter) -> bool:
+        """Return False for a client outside the site, if the site has an encrypted device.
+
+        The hub unlocks a device that connects from its site's address, which a proxy lends out.
+        """
+        ledger = self.agent.ledger
+        site_labels = (labels.signed_labels(ledger, each.device) for each in ledger.plan_members)
+        if not (self.agent.device.is_encrypted or any(map(labels.is_encrypted, site_labels))):
+            return True
+        local = client.get_extra_info("sockname")[0]
+        remote = client.get_extra_info("peername")[0]
+        network = netlink.read_network_state()
+        is_routed = ":" not in remote and unlockers.is_private(remote)  # another VLAN of the site
+        is_tunnelled = local in addresses.vpn_addresses(network)
+        return addresses.is_on_same_lan(network, local, remote) or (is_routed and not is_tunnelled)
 
 
 async def _forward(

@@ -1,0 +1,33 @@
+"""Stores the key slots of an encrypted device in two files, of which either one is enough."""
+
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from edge.encryption.slots import SLOT_FILE_MAX_BYTES, SlotFile
+from edge.errors import StoreError
+from edge.util import decoding, files
+from node.device import checksum
+from node.encryption.folders import SLOTS_FILES
+
+
+def load(state: Path) -> SlotFile:
+    """Return the first intact copy, or no slots. A damaged file stays where it is."""
+    copies = (decoding.try_decode(_read(state / name), SlotFile) for name in SLOTS_FILES)
+    return next((each for each in copies if each is not None), SlotFile())
+
+
+def save(state: Path, slots: SlotFile) -> None:
+    """Replace each copy that differs or is damaged; raise `StoreError`."""
+    content = msgspec.json.encode(slots)
+    for path in (state / name for name in SLOTS_FILES):
+        if _read(path) != content:
+            files.make_folder(path.parent)
+            checksum.write(path, content)
+
+
+def _read(path: Path) -> bytes:
+    with suppress(StoreError):
+        return checksum.read_and_verify(path, at_most=SLOT_FILE_MAX_BYTES) or b""
+    return b""
