@@ -114,6 +114,7 @@ class StatusReporter:
             "floating_address": to_builtins(floating.status) if floating else None,
             "can_hand_over_address": self._daemon.failover.can_hand_over_address(),
             "upgrade": to_builtins(self._services.upgrade_status()),
+            "encryption": to_builtins(self._services.encryption_status()),
             "written_at": self._daemon.clock(),
         }
 
@@ -143,6 +144,7 @@ class StatusReporter:
         jobs = self._daemon.reconciler.core.runs.released_jobs(drained)
         system = self._daemon.host_checks.read_system_info()
         report = structs.replace(report, volumes=stored, released_jobs=jobs, system=system)
+        report = structs.replace(report, encryption=self._services.encryption_status())
         if backups := self._services.backups.loaded:
             report = structs.replace(report, backups=backups.statuses())
         if (replication := self._services.replication.loaded) is None:

@@ -13,6 +13,7 @@ from edge.blobs.stored_layers import StoredFile
 from edge.documents import Report
 from edge.documents.upgrades import Release, UpgradeStatus
 from edge.model import ReplicaStatus
+from edge.model.encryption import EncryptionStatus
 from node.bundles import context as bundle_context
 from node.containers.container_spec import HostSettings
 from node.containers.podman_api import PodmanApi
@@ -35,6 +36,7 @@ from node.replication import triggers as replication_triggers
 from node.rollout.update_clock import HubTime
 from node.settings import NETWORK_TRIAL_FILE, PODMAN_ENVIRONMENT_FILE, READINGS_FOLDER, Settings
 from node.telemetry.loop import MetricsReporter
+from node.unlocking import triggers as unlock_triggers
 from node.upgrade import triggers as upgrade_triggers
 from node.upgrade.exchange import Exchange
 from node.upgrade.triggers import UpdaterWatcher
@@ -60,6 +62,10 @@ lazy from node.remote.stream import CallStream
 lazy from node.replication.runtime.calls import CopyCommands
 lazy from node.replication.runtime.service import ReplicationService
 lazy from node.runs.clock import has_ntp_time
+lazy from node.unlocking import lan as lan_unlocking
+lazy from node.unlocking.context import UnlockContext
+lazy from node.unlocking.locked import UnlockService
+lazy from node.unlocking.slot_keeper import SlotKeeper
 lazy from node.upgrade import local_blobs, reboot_call, system_tests
 lazy from node.upgrade.context import UpgradeContext
 lazy from node.upgrade.download import ReleaseDownloader
@@ -149,6 +155,7 @@ class ServiceRegistry:
         )
         self._declare_uplink_services(daemon)
         self.encryption_monitor = self._declare_encryption_monitor()
+        self._declare_unlocking_services()
         self.busy = self._declare_busy()
         self.leader_sockets = self._declare_leader_sockets()
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
@@ -237,6 +244,8 @@ class ServiceRegistry:
         """Take over a neighbour's connection whose first byte was not that of TLS."""
         if first == replication_triggers.CONNECTION_PREFIX:
             self.replication.load().accept(descriptor)
+        elif first == unlock_triggers.CONNECTION_PREFIX:
+            await lan_unlocking.answer(self._daemon.agent.device, reader, descriptor)
         elif self.sharing.loaded:  # otherwise nothing was offered
             await self.sharing.loaded.accept(reader, descriptor)
 
@@ -262,6 +271,11 @@ class ServiceRegistry:
         """Return the status to report; None if the device has no updater."""
         return self.upgrades.loaded.status if self.upgrades.loaded else self._updater.idle_status
 
+    def encryption_status(self) -> EncryptionStatus | None:
+        """Return the status to report; None if the device is not encrypted."""
+        service = self.unlocking.loaded or self.key_slots.loaded
+        return service.status if service else None
+
     def allows_network_fallback(self) -> bool:
         """Return whether a new container may use Podman's network."""
         return not self.upgrades.loaded or self.upgrades.loaded.allows_network_fallback()
@@ -274,6 +288,35 @@ class ServiceRegistry:
             wakes_on=("startup", "timer"),
             runs_while_locked=True,
         )
+
+    def _declare_unlocking_services(self) -> None:
+        device = self._daemon.agent.device
+        self.unlocking = LazyService(
+            lambda: UnlockService(self._create_unlock_context()),
+            is_needed=lambda: device.is_locked,
+            wakes_on=("startup", "status", "timer"),
+            runs_while_locked=True,
+        )
+        self.key_slots = LazyService(
+            self._create_slot_keeper,
+            is_needed=lambda: device.is_encrypted,
+            wakes_on=("startup", "status", "neighbours", "timer"),
+        )
+
+    def _create_unlock_context(self) -> UnlockContext:
+        daemon = self._daemon
+        return UnlockContext(
+            agent=daemon.agent,
+            settings=daemon.settings,
+            mesh=daemon.failover.mesh,
+            hub=daemon.hub,
+            on_status_change=daemon.report_due.set,
+        )
+
+    def _create_slot_keeper(self) -> SlotKeeper:
+        keeper = SlotKeeper(self._create_unlock_context(), self._daemon.clock)
+        self._daemon.failover.find_unlock_blocker = keeper.find_reboot_blocker
+        return keeper
 
     def _declare_busy(self) -> LazyService[BusyService]:
         def is_needed() -> bool:

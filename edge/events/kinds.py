@@ -177,6 +177,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "unknown": EventKind(
         "device", "The device no longer knows whether a neighbouring device is up or down."
     ),
+    "unlocked": EventKind("device", "A neighbour, the hub or an operator unlocked the disk."),
     "unplaced": EventKind("hub", "A replica cannot be scheduled on any device."),
     "unplanned": EventKind(
         "hub", "The hub cannot issue a site's failover configuration because the site is too large."

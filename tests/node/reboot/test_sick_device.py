@@ -173,6 +173,7 @@ class Device:
             settings=self.settings,
             report_due=asyncio.Event(),
             can_hand_over_address=lambda: False,
+            find_unlock_blocker=None,
         )
 
 
