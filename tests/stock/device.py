@@ -18,7 +18,7 @@ from tests.support.firmware import SITE, members
 from tests.support.labs import Lab, wait
 
 PREINSTALLED = (
-    *("apparmor", "crun", "curl", "python3", "python3-venv"),
+    *("apparmor", "crun", "curl", "e2fsprogs", "python3", "python3-venv"),
     *packages.DEVICE_PACKAGES,
     *packages.HUB_PACKAGES,
     *("ufw", "firewalld", "wireguard-go", "network-manager", "haproxy"),
