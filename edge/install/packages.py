@@ -31,3 +31,15 @@ PODMAN_CONFIG = FileSpec(
     "[engine]\nexit_command_delay = 1\n",
 )
 """Podman settings in a drop-in file, so that existing settings stay untouched."""
+ENCRYPTED_PACKAGES = {"e2fsprogs": ("tune2fs",)}
+"""Only an encrypted device gets this package and the next two files."""
+ENCRYPTED_PODMAN_CONFIG = FileSpec(
+    path="/etc/containers/containers.conf.d/51-tutti-encrypted.conf",
+    text="# Written by Tutti. Image pulls would pass through /var/tmp, which is not encrypted.\n"
+    '[engine]\nimage_copy_tmp_dir = "storage"\n',
+)
+ENCRYPTED_PODMAN_DROP_IN = FileSpec(
+    path="podman.service.d/edge-encrypted.conf",
+    text="# Written by Tutti. Core dumps of containers would be stored without encryption.\n"
+    "[Service]\nLimitCORE=0\n",
+)

@@ -4,6 +4,8 @@ The rules, the tunnel and the DNS servers outlive the daemon, so that a restart 
 Both `edge-node uninstall` and the package run the scripts; its postrm has no Python left.
 """
 
+import shlex
+
 from edge.services.site_dns import PROCESS_NAME
 
 STORE_RESERVE_FOLDER = "/var/lib/containers/storage/tutti-reserve"
@@ -33,3 +35,27 @@ if nft list table inet tutti >/dev/null 2>&1; then nft delete table inet tutti; 
 for link in $(ip route show 240.0.0.0/7 | grep -o 'wgt[^ ]*'); do ip link delete "$link"; done
 """
 """Finds the WireGuard interface by its route, because another program's may be named ``wgtest``."""
+
+
+def render_encrypted_store_removal(state: str, store: str) -> str:
+    """Return the script that removes an encrypted store, which is useless without its key slots.
+
+    A purge keeps volumes. So if the store has any, or is locked, the script removes nothing. It
+    then sets ``kept`` and prints the reason, and the caller must keep the ``state`` folder.
+    """
+    return f"""\
+state={shlex.quote(state)} store={shlex.quote(store)} kept=
+if [ -e "$state/encrypted" ] && lsattr -ld "$store" 2>/dev/null | grep -qw Encrypted; then
+    slots=$(find "$state" -maxdepth 2 -name unlock.json)
+    kept=$(podman ps -aq 2>/dev/null && podman volume ls -q) || kept=$slots
+    if [ "$kept" ]; then
+        echo "kept $state: it has the key slots of $store, which is locked or has volumes or" \\
+            "containers. Install Tutti again to use them, or delete both folders to lose them"
+    else
+        find "$state" -maxdepth 2 -name unlock.json -exec shred -u {{}} +
+        if [ -d /run/systemd/system ]; then systemctl -q stop podman.service || true; fi
+        umount "$store/storage/overlay" 2>/dev/null || true
+        rm -rf --one-file-system "$store"
+    fi
+fi
+"""

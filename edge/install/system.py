@@ -179,15 +179,15 @@ def perform_install_step(step: InstallStep) -> None:
         case steps.RemoveFile(path=path):
             files.remove(Path(path))
         case steps.ReloadSystemd():
-            _systemctl_if_booted("daemon-reload")
+            run_systemctl_if_booted("daemon-reload")
         case steps.ReloadAppArmorProfile(path=path):
             _reload_apparmor_profile(path)
         case steps.StartSystemdUnit():
             run_command("systemctl", "--quiet", "enable", step.unit)
-            _systemctl_if_booted("restart" if step.restart else "start", step.unit)
+            run_systemctl_if_booted("restart" if step.restart else "start", step.unit)
         case steps.StopSystemdUnit():
             run_command("systemctl", "--quiet", "disable", step.unit)
-            _systemctl_if_booted("stop", step.unit)
+            run_systemctl_if_booted("stop", step.unit)
         case _:
             assert_never(step)
 
@@ -197,7 +197,7 @@ def _reload_apparmor_profile(path: str) -> None:
         run_command("apparmor_parser", "--replace", path)
 
 
-def _systemctl_if_booted(*args: str) -> None:
+def run_systemctl_if_booted(*args: str) -> None:
     """Run systemctl, unless systemd is not running, as in a chroot."""
     if SYSTEMD_RUN_DIR.exists():
         run_command("systemctl", *args)

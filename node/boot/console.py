@@ -32,6 +32,8 @@ BOOT_RUN_DIR = Path("/run/tutti")
 """Where earlier boot services report problems with the configuration and the disk."""
 MAX_STATUS_BYTES = MIB
 SHOWN_STATUS_KEYS = ("name", "device", "fleet", "site", "ready", "hub", "trouble")
+SICK_PROBLEM_PREFIX = "sick:"
+"""As in `edge.model.sickness`, which would take too much memory here."""
 SIOCGIFCONF = 0x8912  # netdevice(7)
 IFCONF_STRUCT = struct.Struct("iP")  # the size and address of a buffer
 IFREQ_STRUCT = struct.Struct("16s4x4s16x")  # an interface's name and address, on 64-bit systems
@@ -53,6 +55,7 @@ def collect_status(run: Path, boot_run: Path) -> dict[str, Any]:
     """Return the device status to show on the console, omitting unreadable files."""
     join = _read_json(run / "enrolment.json")
     status = _read_json(run / "status.json")
+    problems = status.get("problems", ())
     return {
         "name": socket.gethostname(),
         "addresses": interface_addresses(Path("/")),
@@ -62,9 +65,10 @@ def collect_status(run: Path, boot_run: Path) -> dict[str, Any]:
         "status": {key: status[key] for key in SHOWN_STATUS_KEYS if key in status},
         "proxy": [
             f"{each['summary']}; {each.get('advice', '')}"
-            for each in status.get("problems", ())
+            for each in problems
             if each["kind"].startswith("proxy-")
         ],
+        "sickness": next((e for e in problems if e["kind"].startswith(SICK_PROBLEM_PREFIX)), {}),
         "running": len(status.get("replicas", ())),
     }
 
@@ -73,10 +77,13 @@ def render_screen(info: Mapping[str, Any], qr_code: str) -> str:
     """Return the console text; ``qr_code`` is a QR code as text, or ""."""
     enrolment = info["note"]
     status = info["status"]
+    sickness = info.get("sickness", {})
+    trouble = sickness.get("summary") or status.get("trouble", "")
     rows = (
         ("Tutti", status.get("name") or info["name"]),
         ("state", _format_state(enrolment, status, info["running"])),
-        ("", status.get("trouble", "") if status else enrolment["text"]),
+        ("", trouble if status else enrolment["text"]),
+        ("", sickness.get("advice", "")),
         *((label, info[label]) for label in ("disk", "card")),
         *(("proxy", problem) for problem in info.get("proxy", ())),
         ("address", " ".join(info["addresses"]) or "none yet"),

@@ -21,6 +21,7 @@ from edge.install.purge import (
     REMOVE_NETWORK_SCRIPT,
     STOP_DNS_SCRIPT,
     STORE_RESERVE_FOLDER,
+    render_encrypted_store_removal,
 )
 from edge.install.release_store import NODE_STORE
 from edge.install.steps import FileSpec, InstallRequirements, RemoveFile, StartSystemdUnit
@@ -28,10 +29,11 @@ from edge.services import firewalls
 from edge.util import files
 from edge.util.settings import FILE_BYTES_MAX, update_settings_text
 from edge.util.text_utils import decode_text
-from node.boot import host_warnings, selftest
+from node.boot import encrypted_install, host_warnings, selftest
 from node.containers.container_spec import FLEET_LABEL
 from node.device import nft, proxy_store
 from node.device.device import has_enrolled, joined_fleet_name
+from node.encryption import disk_key, folders
 from node.network import forwarding
 from node.settings import DEFAULT_SETTINGS_FILE, UPDATER_FOLDER, Settings
 
@@ -71,9 +73,14 @@ def install(options: InstallOptions) -> int:
     if not options.dry_run:
         system.require_root("install a device")
     system.require_pip_extra("node")
+    settings = options.settings
     proxy_files = _proxy_file(options)
     extra_files = (*_settings_file(options), *proxy_files)
-    needs = _requirements(_read_join_file(options), extra_files)
+    join_text = _read_join_file(options)
+    join = joinfile.parse(join_text) if join_text else None
+    unprepared = join if join and encrypted_install.needs_preparation(settings, join) else None
+    is_encrypted = joinfile.is_encrypted(join) if join else folders.is_encrypted(settings.state)
+    needs = _requirements(join_text, extra_files, is_encrypted=is_encrypted)
     is_adopted = NODE_STORE.is_adopted(Path(system.python_environment_path(PROGRAM)), PROGRAM)
     if is_adopted:  # the updater manages the units, until pip installs another version
         needs = replace(needs, units=())
@@ -82,7 +89,7 @@ def install(options: InstallOptions) -> int:
     starts = tuple(each for each in pending if isinstance(each, StartSystemdUnit))
     before = [each for each in pending if each not in starts]
     has_new_proxy = any(steps.WriteFile(each) in pending for each in proxy_files)
-    if reset or has_new_proxy:
+    if reset or has_new_proxy or unprepared:
         units = needs.services if reset else (UNIT_NAME,)
         restarts = (StartSystemdUnit(each, restart=True) for each in units)
         starts = (*(each for each in starts if each.unit not in units), *restarts)
@@ -90,31 +97,43 @@ def install(options: InstallOptions) -> int:
         before.append(RemoveFile(str(options.join.absolute())))  # a secret, and already copied
     # Reload on every run: an earlier run may have stopped right after writing the rules.
     reload = (APPARMOR_STEP_DESCRIPTION,) if apparmor.loaded_podman_profiles() else ()
+    disk = (encrypted_install.describe_preparation(settings, unprepared),) if unprepared else ()
     if options.dry_run:
-        planned = (*before, *reset, *reload, SELFTEST_STEP_DESCRIPTION, *starts)
+        planned = (*before, *disk, *reset, *reload, SELFTEST_STEP_DESCRIPTION, *starts)
         runner.print_install_steps(planned, as_json=options.as_json)
         _print_host_warnings()
         return 0
     runner.perform_install_steps(before, assume_yes=options.assume_yes)
+    if unprepared:
+        runner.print_progress(disk[0])
+        encrypted_install.prepare(settings, unprepared)
     if reset:
         runner.print_progress(RESET_STEP_DESCRIPTION)
         system.run_command("sh", "-ec", release_paths.RESET_NODE_SCRIPT)
         system.perform_install_step(steps.ReloadSystemd())
-    if reload:
+    forwarding.prepare_installation(settings)
+    _check_containers(settings, reloads_profiles=bool(reload))
+    runner.perform_install_steps(starts, assume_yes=True)
+    _print_host_warnings()
+    if system.SYSTEMD_RUN_DIR.exists():
+        runner.print_progress(_wait_for_enrolment(settings.state, options.status))
+    return 0
+
+
+def _check_containers(settings: Settings, *, reloads_profiles: bool) -> None:
+    """Run the test container, and report a firewall that blocks containers."""
+    if disk_key.is_store_locked(settings):
+        runner.print_progress("warning: the device is locked, so Podman cannot be tested")
+        return
+    if reloads_profiles:
         runner.print_progress(APPARMOR_STEP_DESCRIPTION)
         selftest.reload_apparmor_profiles()
-    forwarding.prepare_installation(options.settings)
     runner.print_progress(SELFTEST_STEP_DESCRIPTION)
     selftest.run_selftest_container()
     if blocker := firewalls.blocking_firewall(nft.list_ruleset()):
         problem = firewalls.describe_blocking_firewall(blocker)
         command = firewalls.allow_containers_command(blocker)
         runner.print_progress(f"{problem}; to allow them: {command}")
-    runner.perform_install_steps(starts, assume_yes=True)
-    _print_host_warnings()
-    if system.SYSTEMD_RUN_DIR.exists():
-        runner.print_progress(_wait_for_enrolment(options.settings.state, options.status))
-    return 0
 
 
 def _print_host_warnings() -> None:
@@ -142,12 +161,15 @@ def _read_join_file(options: InstallOptions) -> str:
             text = decode_text(file.read(joinfile.JOIN_MAX + 1))
     except (OSError, ValueError) as error:
         raise ConfigError(f"cannot read the join file {path}: {error}") from error
-    fleet = joinfile.parse(text).fleet
+    join = joinfile.parse(text)
     if not has_enrolled(state):
         return text
-    if (current := joined_fleet_name(state)) != fleet:
-        problem = f"cannot join fleet {fleet!r}: this device is already in fleet {current!r}"
+    if (current := joined_fleet_name(state)) != join.fleet:
+        problem = f"cannot join fleet {join.fleet!r}: this device is already in fleet {current!r}"
         raise ConfigError(f"{problem}; run `edge-node uninstall --purge` first")
+    if joinfile.is_encrypted(join) and not folders.is_encrypted(state):
+        problem = "cannot encrypt this device: it has already joined without encryption"
+        raise ConfigError(f"{problem}; install it on a new or erased disk")
     return ""
 
 
@@ -171,18 +193,28 @@ def _proxy_file(options: InstallOptions) -> tuple[FileSpec, ...]:
     return (FileSpec(path=path, text=proxyfile.render(proxy), mode=files.PRIVATE_MODE),)
 
 
-def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> InstallRequirements:
+def _requirements(
+    join: str, extra_files: tuple[FileSpec, ...] = (), *, is_encrypted: bool
+) -> InstallRequirements:
     home = system.python_environment_path(PROGRAM)
     units = system.read_units(SYSTEMD_UNIT_DIR, home)
     hook = FileSpec(path=oci_hook.HOOK_FILE, text=oci_hook.render_hook_json(follows_upgrades=True))
     secret = (FileSpec(path=JOIN_FILE, text=join, mode=0o600),) if join else ()
-    return InstallRequirements(
+    needs = InstallRequirements(
         packages=packages.DEVICE_PACKAGES,
         files=(packages.PODMAN_CONFIG, apparmor.APPARMOR_RULES_FILE, hook, *extra_files, *secret),
         units=tuple(FileSpec(path=name, text=text) for name, text in units.items()),
         links=system.command_symlinks(PROGRAM, home),
         services=("edge-guard.service", UNIT_NAME),
         shared_services=("podman.socket",),
+    )
+    if not is_encrypted:
+        return needs
+    return replace(
+        needs,
+        packages={**needs.packages, **packages.ENCRYPTED_PACKAGES},
+        files=(*needs.files, packages.ENCRYPTED_PODMAN_CONFIG),
+        units=(*needs.units, packages.ENCRYPTED_PODMAN_DROP_IN),
     )
 
 
@@ -205,7 +237,7 @@ def _wait_for_enrolment(state: Path, status: Path | None) -> str:
 
 def uninstall(options: InstallOptions, *, purge: bool) -> int:
     """Undo `install`; ``purge`` also removes the device's identity and containers."""
-    needs = _requirements("-")
+    needs = _requirements("-", is_encrypted=True)
     pending = steps.plan_uninstall(needs, system.inspect_system(needs))
     state = options.settings.state
     purge_steps = [f"remove all Tutti containers, their network and {state}"] if purge else []
@@ -233,11 +265,15 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
 
 def _purge(settings: Settings) -> None:
     """Remove containers, their network and state. Volumes hold user data and are kept."""
-    ids = system.run_command("podman", "ps", "-aq", "--filter", f"label={FLEET_LABEL}").split()
-    if ids:
-        system.run_command("podman", "rm", "--force", "--time", "10", *ids)
+    if not disk_key.is_store_locked(settings):  # no container runs on a locked device
+        ids = system.run_command("podman", "ps", "-aq", "--filter", f"label={FLEET_LABEL}").split()
+        if ids:
+            system.run_command("podman", "rm", "--force", "--time", "10", *ids)
     system.run_command("sh", "-ec", REMOVE_NETWORK_SCRIPT)
     proxy_store.save(settings.proxy_file, None)
     shutil.rmtree(STORE_RESERVE_FOLDER, ignore_errors=True)
+    script = render_encrypted_store_removal(str(settings.state), str(settings.containers))
+    if kept := system.run_command("sh", "-ec", script).strip():
+        raise ConfigError(kept)
     for folder in (settings.state, settings.run, settings.state.with_name(UPDATER_FOLDER)):
         shutil.rmtree(folder, ignore_errors=True)

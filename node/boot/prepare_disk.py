@@ -52,6 +52,12 @@ def check_prepared(settings: Settings, join: JoinFile) -> None:
     raise DiskNotPrepared(f"cannot enrol: {problem}; run `edge-node prepare-disk --join FILE`")
 
 
+def check_store_location(store: Path) -> None:
+    if store.is_mount() or store.is_symlink():
+        problem = f"cannot encrypt {store}: it is a mount point or a symbolic link"
+        raise ConfigError(f"{problem}; mount that disk at {store.parent} instead")
+
+
 def _is_prepared(settings: Settings, join: JoinFile) -> bool:
     state = settings.state
     if folders.has_slots(state):  # the hub may already know this identity
@@ -62,9 +68,7 @@ def _is_prepared(settings: Settings, join: JoinFile) -> bool:
 def _encrypt(settings: Settings) -> list[str]:
     state = settings.state
     store = settings.containers
-    if store.is_mount() or store.is_symlink():
-        problem = f"cannot encrypt {store}: it is a mount point or a symbolic link"
-        raise ConfigError(f"{problem}; mount that disk at {store.parent} instead")
+    check_store_location(store)
     key = os.urandom(fscrypt.KEY_BYTES)
     files.make_folder(store.parent, mode=STORE_MODE)
     _add_key(store.parent, key)  # first, so that nothing changes on an unsuitable disk

@@ -13,8 +13,9 @@ from edge.install.purge import (
     REMOVE_NETWORK_SCRIPT,
     STOP_DNS_SCRIPT,
     STORE_RESERVE_FOLDER,
+    render_encrypted_store_removal,
 )
-from edge.install.steps import FileSpec
+from edge.install.steps import ETC_SYSTEMD_UNIT_DIR, FileSpec
 from edge.tools.image.own_python import RUNTIME_PACKAGES
 
 MAINTAINER = "Tutti <tutti@localhost>"
@@ -35,6 +36,10 @@ FORMAT_FIELD, SCHEMA_FIELD = "Tutti-State-Format", "Tutti-Schema"
 SBOM_FILE = "share/sbom.spdx.json"
 """It is in the venv, so that `edgectl upgrade` installs it with the release."""
 PROXY_FILE = "/etc/tutti/proxy.toml"
+ENCRYPTION_FILES = (
+    packages.ENCRYPTED_PODMAN_CONFIG.path,
+    f"{ETC_SYSTEMD_UNIT_DIR}/{packages.ENCRYPTED_PODMAN_DROP_IN.path}",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,13 +85,15 @@ NODE_PACKAGE = DebianPackage(
         f"{END_SHUTDOWN_UNIT_SCRIPT}{STOP_DNS_SCRIPT}rm -rf {release_paths.NODE_RELEASES}\n"
     ),
     purge_paths=(
-        *("/var/lib/tutti-node", "/run/tutti-node", STORE_RESERVE_FOLDER),
+        *("/run/tutti-node", STORE_RESERVE_FOLDER, *ENCRYPTION_FILES),
         *("/var/lib/tutti-upgrade", "/run/tutti-upgrade"),
         *("/etc/tutti/join.toml", "/etc/tutti/node.toml", PROXY_FILE),
     ),
     # If a container is left, so are the rules that protect it.
     purge_command="podman ps -aq --filter label=tutti.fleet | xargs -r podman rm -f && "
-    f"{{\n{REMOVE_NETWORK_SCRIPT}}}",
+    f"{{\n{REMOVE_NETWORK_SCRIPT}}} || true\n"
+    f"{render_encrypted_store_removal('/var/lib/tutti-node', '/var/lib/containers')}"
+    '[ "$kept" ] || rm -rf "$state"',
     after_upgrade="node.boot.selftest",
     reset_script=release_paths.RESET_NODE_SCRIPT,
 )
