@@ -45,13 +45,13 @@ def render_encrypted_store_removal(state: str, store: str) -> str:
     """
     return f"""\
 state={shlex.quote(state)} store={shlex.quote(store)} kept=
-if [ -e "$state/encrypted" ] && lsattr -ld "$store" 2>/dev/null | grep -qw Encrypted; then
+if [ -e "$state/encrypted" ]; then
     slots=$(find "$state" -maxdepth 2 -name unlock.json)
     kept=$(podman ps -aq 2>/dev/null && podman volume ls -q) || kept=$slots
     if [ "$kept" ]; then
         echo "kept $state: it has the key slots of $store, which is locked or has volumes or" \\
             "containers. Install Tutti again to use them, or delete both folders to lose them"
-    else
+    elif lsattr -ld "$store" 2>/dev/null | grep -qw Encrypted; then
         find "$state" -maxdepth 2 -name unlock.json -exec shred -u {{}} +
         if [ -d /run/systemd/system ]; then systemctl -q stop podman.service || true; fi
         umount "$store/storage/overlay" 2>/dev/null || true
