@@ -1009,6 +1009,18 @@ DEBIAN_PARTS = {
         stock(13, "sick_device"),
         ("node/systemd", "node/disk", "node/reboot", "node/remote", "node/upgrade"),
     ),
+    "stock-12-encryption": Part(
+        25,
+        "an encrypted device from its installation to its removal, on Debian 12",
+        stock(12, "encryption"),
+        (*PACKAGES, "node/encryption", "node/unlocking"),
+    ),
+    "stock-13-encryption": Part(
+        25,
+        "the same on Debian 13",
+        stock(13, "encryption"),
+        (*PACKAGES, "node/encryption", "node/unlocking"),
+    ),
     "stock-12-shutdown": Part(
         15, "shutdown and forwarding under systemd on Debian 12", stock(12, "shutdown"), PACKAGES
     ),

@@ -65,5 +65,5 @@ STOCK_SYSTEM = "apparmor compose hub sandbox uninstall"
 STOCK_NETWORK = "firewalls tunnel"
 STOCK_FILES = (
     f"{STOCK_SYSTEM} {STOCK_NETWORK} first_fleet floating_address replication shipping"
-    " proxy shutdown sick_device soak distribution_upgrade"
+    " proxy shutdown sick_device soak distribution_upgrade encryption"
 )
