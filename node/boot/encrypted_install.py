@@ -85,12 +85,12 @@ def _file_system_problem(settings: Settings) -> str:
 
 def find_swap_problem(root: Path) -> str:
     """Return which swap on a disk is active, or will be after a boot, and the remedy; or ""."""
-    active = (line.split()[0] for line in _read_lines(root / "proc/swaps")[1:])
-    on_disk = [each for each in active if not _is_in_memory(root, each)]
+    areas = [line.split()[0] for line in _read_lines(root / "proc/swaps")[1:]]
     for line in _read_lines(root / "etc/fstab"):
-        match line.partition("#")[0].split():
-            case [source, _, "swap", options, *_] if "noauto" not in options.split(","):
-                on_disk += [] if _is_in_memory(root, source) else [source]
+        match line.partition("#")[0].replace(",", " ").split():
+            case [source, _, "swap", *options] if "noauto" not in options:
+                areas.append(source)
+    on_disk = [each for each in areas if not _is_in_memory(root, each)]
     if not on_disk:
         return ""
     # Without any line in fstab, systemd would find a swap partition by its type and use it.

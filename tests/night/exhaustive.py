@@ -1013,13 +1013,13 @@ DEBIAN_PARTS = {
         25,
         "an encrypted device from its installation to its removal, on Debian 12",
         stock(12, "encryption"),
-        (*PACKAGES, "node/encryption", "node/unlocking"),
+        (*PACKAGES, "node/boot", "node/encryption"),
     ),
     "stock-13-encryption": Part(
         25,
         "the same on Debian 13",
         stock(13, "encryption"),
-        (*PACKAGES, "node/encryption", "node/unlocking"),
+        (*PACKAGES, "node/boot", "node/encryption"),
     ),
     "stock-12-shutdown": Part(
         15, "shutdown and forwarding under systemd on Debian 12", stock(12, "shutdown"), PACKAGES
@@ -1097,6 +1097,18 @@ FIRMWARE_PARTS = {
     ),
     "image-nftables": Part(
         20, "a system whose nft fails", firmware_with("upgrade_rollbacks", "nftables"), UPDATER
+    ),
+    "image-encryption": Part(
+        25,
+        "an encrypted image: an upgrade, and damage to its state partition",
+        firmware_without("encryption", "trial"),
+        (*IMAGES, "node/encryption"),
+    ),
+    "image-locked-trial": Part(
+        25,
+        "a system that cannot unlock its disk",
+        firmware_with("encryption", "trial"),
+        (*UPDATER, "node/unlocking"),
     ),
     "image-u-boot": Part(20, "a rollback and an upgrade under U-Boot", firmware("u_boot"), UPDATER),
     "image-abort": Part(

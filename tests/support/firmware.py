@@ -118,11 +118,7 @@ class Shop:
         start, size = (int(each) * 512 for each in extent.split())
         guest = self.guests[number]
         guest.kill()
-        for at in range(start, start + size, STEP):
-            count = min(STEP, start + size - at)
-            words = ("qemu-io", "-f", "qcow2", "-c", f"write -z {at} {count}")
-            disk = str(guest.folder / "disk.qcow2")
-            subprocess.run([*words, disk], check=True, capture_output=True)
+        write_zeros(guest, start, size)
 
     def wait_for_members(self, count: int) -> list[dict[str, Any]]:
         """Wait until ``count`` devices are ready, and return them."""
@@ -137,6 +133,15 @@ class Shop:
     def serves(self, number: int, within: float = JOINS_WITHIN) -> None:
         """Wait until a device answers on its port."""
         wait_for_answer(f"http://{self.addresses[number]}:8080/", within)
+
+
+def write_zeros(guest: QemuGuest, start: int, size: int) -> None:
+    """Overwrite some bytes on the disk of a guest that is switched off."""
+    for at in range(start, start + size, STEP):
+        count = min(STEP, start + size - at)
+        words = ("qemu-io", "-f", "qcow2", "-c", f"write -z {at} {count}")
+        disk = str(guest.folder / "disk.qcow2")
+        subprocess.run([*words, disk], check=True, capture_output=True)
 
 
 def members(lab: Lab, site: str = SITE) -> list[dict[str, Any]]:

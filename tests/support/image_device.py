@@ -126,11 +126,11 @@ class ImageDevice:
         return wait(result, "the upgrade has ended", within=UPGRADE_TIMEOUT, every=5)
 
 
-def write_card(lab: Lab, variants: Variants, release: BuiltRelease) -> Path:
+def write_card(lab: Lab, variants: Variants, release: BuiltRelease, *token_options: str) -> Path:
     """Return a disk image that has ``release`` in its first slot, and joins the lab."""
     firmware.write_network(lab, lab.folder)
     card = ConfigPartitionFiles(
-        join=lab.edgectl("token", "create", "--site", firmware.SITE).stdout,
+        join=lab.edgectl("token", "create", "--site", firmware.SITE, *token_options).stdout,
         network=(lab.folder / "network.toml").read_text(),
     )
     parts = replace(variants.parts(release.folder), release=release.release)

@@ -7,6 +7,9 @@ import subprocess
 import sys
 from pathlib import Path
 
+import msgspec
+
+from edge.model import sickness
 from node.boot import console
 
 EMPTY_INFO = {
@@ -63,6 +66,15 @@ def test_shows_why_a_device_is_not_ready():
     text = console.render_screen(EMPTY_INFO | {"status": status}, "")
     assert "state   not ready in shop/s" in text
     assert "        no iptables" in text
+
+
+def test_shows_why_a_device_is_locked_and_what_to_do(tmp_path):
+    problem = sickness.describe(sickness.Cause.LOCKED, "till-2", "the hub does not answer")
+    status = {"name": "till-2", "ready": True, "trouble": "locked", "problems": [problem]}
+    (tmp_path / "status.json").write_bytes(msgspec.json.encode(status))
+    text = console.render_screen(console.collect_status(tmp_path, tmp_path), "")
+    assert "the hub does not answer" in text
+    assert "edgectl node unlock till-2" in text
 
 
 def test_untrusted_text_cannot_fake_a_device_line():
