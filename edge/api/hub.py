@@ -36,6 +36,7 @@ class HubWord(Struct, frozen=True, kw_only=True):
     shared_port: Annotated[
         Counter, doc("the port that serves both the API and the broker; 0 if there is none")
     ] = 0
+    on_trial: Annotated[bool, doc("whether the hub's upgrade could still be rolled back")] = False
 
 
 class HubRow(Struct, frozen=True, kw_only=True):

@@ -39,6 +39,10 @@ class InventoryRow(Struct, frozen=True, kw_only=True, gc=False):
     proxy: Annotated[str, doc("host and port of the device's HTTP proxy")] = ""
     python: Annotated[str, doc("the version of the Python that runs the daemon")] = ""
     openssl: Annotated[str, doc("the version of that Python's OpenSSL")] = ""
+    encryption: Annotated[str, doc("`no`, `yes`, `locked` or `unconfirmed`")] = ""
+    unlockers: Annotated[
+        tuple[str, ...], doc("who can unlock it: `hub`, `neighbour:NAME` and `operator:NAME`")
+    ] = ()
     images: tuple[InventoryImage, ...] = ()
 
 

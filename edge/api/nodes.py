@@ -13,6 +13,7 @@ from edge.api import doc
 from edge.api.conditions import ConditionRow, HasConditionsFlag, condition_rows
 from edge.api.upgrades import UpgradeStatusRow
 from edge.model import Condition, DeviceProblem, Facts, Port, VolumeStatus, conditions, sickness
+from edge.model.encryption import EncryptionStatus
 from edge.model.handovers import Handover
 from edge.model.replication import CopyStatus, DataStatus, EpochStatus, TailStatus, TakeoverStatus
 from edge.names import Counter
@@ -53,6 +54,10 @@ class FactsRow(Facts, frozen=True, forbid_unknown_fields=False):
 
 class DeviceProblemRow(DeviceProblem, frozen=True, forbid_unknown_fields=False):
     """Something that a device cannot do, or does only through a fallback."""
+
+
+class EncryptionRow(EncryptionStatus, frozen=True, forbid_unknown_fields=False):
+    """What an encrypted device reports about its lock and its unlockers."""
 
 
 class VolumeStatusRow(VolumeStatus, frozen=True, forbid_unknown_fields=False):
@@ -189,11 +194,20 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     is_shut_down: Annotated[bool, doc("whether it is offline after an orderly shutdown")] = False
     returned_at: Annotated[Timestamp, doc("when the hub last saw it come back online")] = 0.0
     opens_at: Annotated[Timestamp, doc("in the state `closed`: when its site opens")] = 0.0
+    encryption: Annotated[EncryptionRow | None, doc("null if the device reports none")] = None
+    unlock_address: Annotated[str, doc("the source of its newest unlock request to the hub")] = ""
+    unlock_key: Annotated[str, doc("the one-time public key in that request")] = ""
 
     @property
     def sickness(self) -> DeviceProblem | None:
         """Return the local fault that keeps a reachable device from working, or None."""
         return None if self.state in UNREACHED_STATES else sickness.find_problem(self.problems)
+
+    @property
+    def is_locked(self) -> bool:
+        """Return whether an encrypted device has stayed locked for longer than a boot takes."""
+        fault = self.sickness
+        return fault is not None and sickness.cause_of(fault) == sickness.Cause.LOCKED
 
     @property
     def can_store_documents(self) -> bool:

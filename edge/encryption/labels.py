@@ -2,8 +2,6 @@
 
 from collections.abc import Mapping
 
-from edge.trust import Ledger
-
 ENCRYPTED_LABEL = "tutti.encrypted"
 UNLOCK_NEIGHBOUR_LABEL = "tutti.unlock-neighbour"
 """Who may unlock the device even while locked or plain: `ANY_NEIGHBOUR`, or a device's name."""
@@ -26,10 +24,10 @@ def encryption_labels(
     return labels
 
 
-def signed_labels(ledger: Ledger, device: str) -> Mapping[str, str]:
-    """Return the labels in a device's approval, or else in its join token."""
-    document = ledger.word_on(device)
-    return document.labels if document else {}
+def split_labels(labels: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
+    """Return a device's ordinary labels, and those that record its encryption."""
+    encryption = {key: value for key, value in labels.items() if key in ENCRYPTION_LABELS}
+    return {key: value for key, value in labels.items() if key not in encryption}, encryption
 
 
 def is_encrypted(labels: Mapping[str, str]) -> bool:

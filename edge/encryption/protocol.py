@@ -100,7 +100,7 @@ def is_from_unlocked_device(
     A thief can enrol new keys with the plain `sign` key, so only the first record's count.
     """
     member = ledger.members[request.device].member
-    if member.version > 1 or not labels.is_encrypted(labels.signed_labels(ledger, request.device)):
+    if member.version > 1 or not labels.is_encrypted(ledger.labels_of(request.device)):
         return False
     expected = unlocked_proof(hub.pair_key(member.keys.seal), request.reply_key)
     return hmac.compare_digest(expected.encode(), request.proof.encode())
@@ -143,7 +143,7 @@ def answer_as_neighbour(request: UnlockRequest, keys: Openers, ledger: Ledger) -
     content = open_request(request, "neighbour", keys, ledger)
     if isinstance(content, Reason):
         return UnlockReply(refusal=content)
-    own_labels = labels.signed_labels(ledger, request.device)
+    own_labels = ledger.labels_of(request.device)
     if request.unlocker != unlockers.neighbour_key(ledger, request.device, ledger.me, own_labels):
         return UnlockReply(refusal=Reason.NOT_ALLOWED)
     return grant(request, content)
@@ -156,7 +156,7 @@ def answer_as_hub(
     content = open_request(request, "hub", keys, ledger)
     if isinstance(content, Reason):
         return UnlockReply(refusal=content)
-    if labels.unlocks_from_anywhere(labels.signed_labels(ledger, request.device)):
+    if labels.unlocks_from_anywhere(ledger.labels_of(request.device)):
         return grant(request, content)
     if content.address != address:
         return UnlockReply(refusal=Reason.OTHER_ADDRESS)

@@ -131,7 +131,7 @@ def neighbour_key(
     member = ledger.members[neighbour].member
     if labels.boots_offline_with(own_labels, member.name):
         return sealing.exchange_of(member.keys.sign)
-    is_strict = labels.is_as_strict(labels.signed_labels(ledger, neighbour), own_labels)
+    is_strict = labels.is_as_strict(ledger.labels_of(neighbour), own_labels)
     return member.keys.seal if is_strict else ""  # that key is in its encrypted folder
 
 

@@ -24,6 +24,7 @@ SECRET_ACTION = "secret"  # noqa: S105 - a name
 EXPORT_ACTION = "secret-export"
 SECRET_ACTIONS = frozenset({SECRET_ACTION, EXPORT_ACTION})
 REBOOT_REFUSED_ACTION = "reboot-refused"
+KEY_DESTROYED_ACTION = "key-destroyed"
 STATUS_CALLS = frozenset({"describe", "reach", "reboot-status", "volumes"})
 """Calls that need no entry. One command may send them to thousands of devices."""
 READ_ONLY_CALLS = STATUS_CALLS | {"journal", "log", "logs"}

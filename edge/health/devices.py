@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from edge.api.nodes import DOWN_STATES, NO_UPLINK_STATES, NodeRow, ReplicaRow
 from edge.documents import schemas
+from edge.health import encryption
 from edge.health.problems import HUB, Kind, Problem, Severity, Subject, device_subject
 from edge.health.rows import FleetRows
 from edge.model import WELL, DeviceProblem, sickness
@@ -52,11 +53,12 @@ def check_sickness(rows: FleetRows) -> Iterator[Problem]:
     """Yield a problem for each sick device, including one that was sick when last reached."""
     for name, row in rows.devices.items():
         if row.state != "dead" and (fault := sickness.find_problem(row.problems)):
+            state = encryption.describe_lock(row) if row.is_locked else f"sick: {fault.summary}"
             yield Problem(
                 Kind.DEVICE_SICK,
                 device_subject(row),
                 "error" if row.sickness else "uncertain",
-                f"{name} is sick: {fault.summary}",
+                f"{name} is {state}",
                 fault.advice,
                 code=fault.kind,
                 can_start_alert=row.approved,
@@ -73,6 +75,8 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
     for name, row in rows.devices.items():
         if row.state == "not ready" and (row.sickness or schemas.is_outdated(row.schema)):
             continue  # `check_sickness` or `check_faults` yields it
+        if row.state == "pending" and encryption.is_mislabelled(rows, row):
+            continue  # no approval would help
         if row.state == "not ready":
             summary = f"{name} is not ready: {row.trouble or row.reason}"
             advice = "fix the reported problem on the device"

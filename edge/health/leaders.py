@@ -6,7 +6,7 @@ A site that has no leader at all is reported by `edge.health.deployments`.
 from collections.abc import Iterator, Sequence
 
 from edge.api.nodes import DOWN_STATES, ReplicaRow
-from edge.health import disks
+from edge.health import disks, encryption
 from edge.health.devices import REPLACE_ADVICE
 from edge.health.problems import Kind, Problem, deployment_subject, device_subject, site_subject
 from edge.health.rows import FleetRows
@@ -83,6 +83,8 @@ def outage_advice(rows: FleetRows, state: Leadership, replicas: Sequence[Replica
     if any(conditions.find(row, conditions.NOT_READY, conditions.FULL_DISK) for row in replicas):
         handover = "it hands over once a current copy has room"
         return f"{disks.free_space_advice(state.leader)}; {handover}"
+    if locked := [e.name for e in rows.devices_by_site.get(state.site, ()) if e.is_locked]:
+        return encryption.unlock_advice(locked)
     if state.leader:
         logs = f"edgectl ps {deployment}; edgectl logs {state.workload}"
         return ", or ".join(_missing_copy_remedies(rows, replicas)) or logs

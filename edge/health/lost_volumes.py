@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from edge.api.nodes import NodeRow
-from edge.health import volumes
+from edge.health import encryption, volumes
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows
 from edge.model import VolumeStatus
@@ -59,6 +59,8 @@ def _takeovers(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
             f"bring {former} back to export them, or go on without them:"
             f" edgectl volumes accept-loss {name}"
         )
+        if former in rows.devices and rows.devices[former].is_locked:
+            advice = encryption.unlock_advice([former])
         subject = deployment_subject(name, device.site)
         code = f"takeover-{takeover.generation}-{takeover.since}"
         yield Problem(Kind.VOLUME_TAIL, subject, "notice", summary, advice, code=code)

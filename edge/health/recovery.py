@@ -6,6 +6,7 @@ The prediction only postpones alerts, so a recovery that does not happen still r
 from collections.abc import Iterator, Sequence
 
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.health import encryption
 from edge.health.rows import FleetRows
 from edge.model import conditions
 from edge.model.replication import DataStatus
@@ -101,6 +102,8 @@ def waits_for_device(rows: FleetRows, row: ReplicaRow) -> bool:
 
 def data_wait_advice(rows: FleetRows, row: ReplicaRow) -> str:
     """Return the ways out for a replica whose only data is on a failed device, or ""."""
+    if (device := rows.devices.get(row.node)) and device.is_locked:
+        return encryption.unlock_advice([device.name])
     has_failed = row.state == "unknown" or _is_on_sick_device(rows, row)
     if not (has_failed and waits_for_device(rows, row)):
         return ""

@@ -25,6 +25,7 @@ from edge.documents import (
     Voucher,
     schemas,
 )
+from edge.encryption.labels import split_labels
 from edge.model import Workload
 from edge.names import deployment_of, is_label
 from edge.rollout import waves, windows
@@ -83,7 +84,9 @@ def verify_device_approval(context: VerificationInput) -> Refused | None:
     reach = _node_scope_check(context, document)
     refused = authority.authorise_document(context, reach, _device_scope_problem(document.site))
     refused = refused or _check_labels(document.labels)
-    return refused if refused or context.was_accepted else _wrong_member(context, document)
+    if refused or context.was_accepted:
+        return refused
+    return _wrong_member(context, document) or _check_encryption_labels(context, document)
 
 
 def verify_lease_quorum(context: VerificationInput) -> Refused | None:
@@ -276,6 +279,20 @@ def _wrong_member(context: VerificationInput, document: Node) -> Refused | None:
         problem = "the approval is for a different enrolment of the device"
         return Refused(reason="wrong-member", problem=problem)
     return None
+
+
+def _check_encryption_labels(context: VerificationInput, document: Node) -> Refused | None:
+    """Reject settings whose encryption labels differ from those that the device enrolled with."""
+    ledger = context.ledger
+    token = ledger.vouchers.get(ledger.members[document.device].member.voucher)
+    earlier = token.labels if token else ledger.labels_of(document.device)
+    is_known = token is not None or document.device in ledger.nodes
+    if not is_known or split_labels(document.labels)[1] == split_labels(earlier)[1]:
+        return None
+    problem = (
+        f"only its join token decides whether {document.name} is encrypted, and who unlocks it"
+    )
+    return Refused(reason="out-of-limits", problem=problem)
 
 
 def _approves_member(context: VerificationInput, document: Node, enrolled: Enrolled) -> bool:

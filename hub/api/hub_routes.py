@@ -11,6 +11,7 @@ from edge.api.broker import BrokerChecks
 from edge.api.hub import Hubs, HubWord
 from edge.documents import schemas
 from edge.errors import RequestError
+from edge.install.release_store import HUB_STORE
 from hub.api import requests
 from hub.api.openapi import Route
 from hub.api.permissions import Access
@@ -56,6 +57,7 @@ class HubRoutes(Struct):
                 learns_names=True,
                 box=self.writer.encrypted_private_keys,
                 shared_port=self.info.shared_port,
+                on_trial=HUB_STORE.running != HUB_STORE.current,
             )
         )
 

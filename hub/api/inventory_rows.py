@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import islice
 
 from edge.api.inventory import InventoryImage, InventoryPage, InventoryRow
+from edge.health import encryption
 from edge.model import ReplicaStatus, SystemInfo, substitution
 from hub.api import permissions, rows
 from hub.fleet.devices import DeviceStatus
@@ -33,6 +34,7 @@ def _inventory_row(view: FleetView, device: DeviceStatus) -> InventoryRow:
     facts = device.facts
     reported = device.report.system if device.report else None
     system = reported or UNKNOWN_SYSTEM
+    status = device.latest.report.encryption if device.latest else None
     return InventoryRow(
         name=device.name,
         site=device.site,
@@ -48,7 +50,9 @@ def _inventory_row(view: FleetView, device: DeviceStatus) -> InventoryRow:
         proxy=system.proxy,
         python=system.python,
         openssl=system.openssl,
-        images=tuple(e for status in device.replicas for e in _images(view, device.site, status)),
+        encryption=encryption.summarise_state(device.labels, status),
+        unlockers=encryption.list_unlockers(status),
+        images=tuple(e for each in device.replicas for e in _images(view, device.site, each)),
     )
 
 

@@ -38,7 +38,8 @@ def is_in_scope(key: str, action: str, target: str, ledger: Ledger) -> bool:
     scope = ledger.operators[key].scope
     if authority.is_fleet_wide_scope(scope):
         return True
-    if action == "device-logs" or (action == "reboot" and not host_access.has_host_access(scope)):
+    lacks_host_access = action == "reboot" and not host_access.has_host_access(scope)
+    if action in {"device-logs", "unlock"} or lacks_host_access:
         return False
     if action not in {"approve", "reboot"}:
         return permissions.owns_deployment(key, deployment_of(target), ledger)

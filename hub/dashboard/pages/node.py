@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from edge.api.nodes import NodeRow
+from edge.health.encryption import describe_lock, list_unlockers
 from edge.model import Facts
 from edge.names import NodeName
 from edge.util.text_utils import join_truncated, pluralise
@@ -88,12 +89,14 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
         verdict.needs_attention(snapshot, node=name)
         or any(each.badge in {"down", "warning"} for each in notices)
     )
+    if row.is_locked:
+        title = f"{name} is locked."
     return NodePage(
         device=device,
         title=verdict.qualify_headline(title) if is_troubled else title,
         tab=verdict.ATTENTION_TAB if is_troubled else device.state,
         text=tuple(_replica_counts(device)),
-        reason=as_sentence(device.reason),
+        reason=as_sentence(describe_lock(row) if row.is_locked else device.reason),
         attention=notices,
         replicas=tuple(_replicas(snapshot, device, clock)),
         events=event_log.device_log(snapshot.extras.events, name, EVENTS_SHOWN_MAX),
@@ -155,6 +158,8 @@ def _steps(
 
     if device.state == "revoked":
         return
+    if row.is_locked:
+        yield action("Unlock", "if the device is at its site", "Nothing was deleted.")
     if is_unapproved:
         text = "First compare the key fingerprint with the one on the device's own screen."
         effect = "run replicas" if device.state == "pending" else "receive secrets and data"
@@ -166,7 +171,7 @@ def _steps(
         yield action("Uncordon", "allow new replicas")
     elif device.state != "pending":
         yield action("Cordon", "schedule no new replicas")
-    if row.reporting and row.scheduling != "drained" and device.replicas:
+    if row.reporting and row.scheduling != "drained" and device.replicas and not row.is_locked:
         movable = pluralise(sum(not each.is_bound for each in device.replicas), "replica")
         text = f"{movable} can move to other devices; the other replicas stop."
         yield action("Drain", "before repairs", text)
@@ -187,6 +192,8 @@ def _facts(row: NodeRow, device: DeviceSummary, clock: TimeFormatter) -> Iterato
         yield "CDI devices", ", ".join(row.cdi_devices)
     yield from (("CDI problem", each) for each in row.cdi_problems)
     yield from (("Problem", f"{each.summary}; {each.advice}") for each in row.problems)
+    if row.encryption:
+        yield "Unlockers", join_truncated(list_unlockers(row.encryption), at_most=12)
     if row.address:
         yield "Address", row.address
     labels = [f"{k}={v}" for k, v in row.labels.items() if not k.startswith("fact.")]

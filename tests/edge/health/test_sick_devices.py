@@ -16,6 +16,7 @@ from edge.model import (
     control_labels,
 )
 from edge.model.conditions import Promotion
+from edge.model.encryption import EncryptionStatus
 from edge.model.replication import (
     REPLICATION_FEATURE,
     CopyStatus,
@@ -31,6 +32,7 @@ from edge.tools.ctl.output.exits import CommandExit
 from edge.tools.ctl.rollout import all_at_once
 from hub.api import rows
 from hub.dashboard.model import snapshot
+from hub.dashboard.pages import router
 from hub.dashboard.parts import attention, headline
 from tests.support import builders, rollout_hub
 from tests.support.builders import NOW
@@ -342,3 +344,45 @@ def test_failed_tunnels_cut_off_a_service_only_from_a_caller_on_another_device()
     assert site.row().healthy
     site.deploy(builders.workload(calls=("notes/web",)), name="caller")
     assert site.row().state == "unknown"
+
+
+def with_only_copy():
+    site = Site(database())
+    site.report("n1", volumes=STORED)
+    return site
+
+
+def with_waiting_standby():
+    site = replicated()
+    advice = Promotion("notes/data", "n2", "--empty")
+    waiting = builders.status(
+        DB, 1, term=2, state="waiting", reason=advice.command, conditions=(advice.to_condition(),)
+    )
+    site.report("n2", replicas=(replace(waiting, healthy=False),), data=())
+    return site
+
+
+@pytest.mark.parametrize("keeps_reports", [False, True])
+@pytest.mark.parametrize(
+    "build", [with_only_copy, replicated, lambda: replicated("none"), with_waiting_standby]
+)
+def test_no_view_suggests_giving_up_the_data_of_a_locked_device(build, keeps_reports):
+    site = build()
+    status = EncryptionStatus(is_locked=True, hub_problem="other-address", address="192.0.2.9")
+    unknown = {} if keeps_reports else {"data": (), "volumes": None}
+    site.report("n1", replicas=(), encryption=status, **unknown, **sick_report(Cause.LOCKED))
+    fleet = api_rows(site.state)
+    taken = snapshot.take_snapshot(site.state, snapshot.DashboardExtras(), NOW)
+    views = [
+        overview.format_overview(site.status(), 10_000),
+        str(doctor_findings(fleet)),
+        str(detected(site.state)),
+        str(router.render_page("/nodes/n1", "", taken, NOW)),
+    ]
+    for view in views:
+        assert "edgectl node unlock n1" in view
+        assert "192.0.2.9" in view
+    pages = (str(router.render_page(e, "", taken, NOW)) for e in ("/", "/deployments/notes"))
+    for text in (*views, *pages, str(fleet.replicas)):
+        for remedy in ("node replace", "accept-loss", "volumes promote", "--leave-data"):
+            assert remedy not in text

@@ -16,6 +16,7 @@ from edge.documents import schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.health import Kind
 from edge.model import MIB, DeviceProblem, Neighbour, Run, conditions
+from edge.model.encryption import EncryptionStatus
 from edge.model.jobs import JobStatus
 from edge.model.replication import Replicate
 from edge.model.sickness import Cause
@@ -243,6 +244,10 @@ STATES = {
     "one of two fails": (lambda: one_of_two(state="backing-off"), "error", "replica-unhealthy"),
     "one of two waits": (lambda: one_of_two(state="waiting"), "error", "replica-unhealthy"),
     "sick": (lambda: hub(**sick_report(Cause.READ_ONLY_DISK)), "error", "device-sick"),
+    "locked": (lambda: hub(**sick_report(Cause.LOCKED)), "error", "device-sick"),
+    "locked during its boot": (lambda: hub(encryption=EncryptionStatus(is_locked=True)), "", ""),
+    "encrypted": (lambda: hub(encryption=EncryptionStatus(has_hub=True)), "", ""),
+    "only an operator unlocks": (lambda: hub(encryption=EncryptionStatus()), "notice", ""),
     "blocked": (blocked, "error", "device-sick"),
     "firewall": (lambda: hub(facts=builders.facts(firewall="ufw")), "error", "device-degraded"),
     "fault": (lambda: hub(problems=(DeviceProblem("dns", "fails"),)), "error", "device-degraded"),
@@ -505,6 +510,7 @@ MIXED_ARCHITECTURES QUORUM_LOST UNUSED_VOTER_GONE ROTATION_UNFINISHED ROLLOUT_ST
 UPGRADE_SKIPPED UPGRADE_PAUSED REVISION_UNVERIFIED DEPLOYMENT_STOPPING NO_REPLICAS
 FUNCTION_RUN_FAILED REPLICA_OUTDATED REPLICA_DUPLICATED REPLICA_NOT_EXCLUSIVE RULE_UNMATCHED
 VOLUME_DETACHED MOVE_FAILED DRAIN_UNFINISHED
+    MANUAL_UNLOCK
 """
 COVERING_ALERTS = {
     Kind.CRASH_LOOP: {"flapping"},

@@ -5,6 +5,7 @@ from collections.abc import Collection
 
 from edge.documents import schemas
 from edge.errors import EdgeError
+from edge.events import audit
 from edge.remote.wipe import WipeRequest, WipeStatus
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, exit_code_for
@@ -48,6 +49,9 @@ def wipe_devices(fleet: Fleet, names: Collection[str]) -> None:
     for name in names:
         status = _wait_for_result(fleet, name, request)
         problems += [f"{name}: {each}" for each in status.problems]
+        if status.has_destroyed_key:
+            call_client.log_outcome(fleet, name, audit.KEY_DESTROYED_ACTION)
+            fleet.ui.print_message(f"{name}: disk key destroyed")
         if status.problems:
             continue
         fleet.ui.print_message(f"{name}: wiped")

@@ -7,6 +7,7 @@ import click
 from edge import placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Node, Scheduling
+from edge.encryption.labels import is_encrypted
 from edge.health.addresses import holder_status
 from edge.tools.ctl.actions import devices as device_actions
 from edge.tools.ctl.commands.node_network import network
@@ -49,7 +50,7 @@ node_names_argument = click.argument(
 
 @click.group()
 def node() -> None:
-    """Approve, label, drain, reboot, replace or revoke devices."""
+    """Approve, label, drain, reboot, unlock, replace or revoke devices."""
 
 
 node.add_command(network)
@@ -266,7 +267,8 @@ def revoke(
     """Permanently revoke devices that were lost, stolen or sold.
 
     A revoked device keeps its data, which Tutti can no longer reach. It can still read the secrets
-    that it received, so rotate those secrets.
+    that it received, so rotate those secrets. An encrypted device that is switched off
+    stays locked.
 
     With --wipe, the devices are revoked only when all of them have confirmed the wipe. A final
     backup comes first, unless you pass --no-backup.
@@ -284,10 +286,7 @@ def revoke(
                 " backup; to save a volume, run `edgectl volumes backup NAME FILE`"
             )
         if has_data and not wipe:
-            terminal.print_message(
-                "warning: this data and the images stay on the disk, and edgectl cannot delete"
-                " them after the revocation; --wipe deletes them first"
-            )
+            _warn_of_remaining_data(fleet, devices.values())
         for row in fleet.snapshot.nodes():
             if row.name in devices and (status := holder_status(row)):
                 terminal.print_message(
@@ -310,6 +309,19 @@ def revoke(
         for name in devices:
             terminal.print_message(f"{name}: revoked")
         print_revocation_advice(fleet, set(identities))
+
+
+def _warn_of_remaining_data(fleet: Fleet, devices: Collection[str]) -> None:
+    if all(is_encrypted(fleet.ledger.labels_of(each)) for each in devices):
+        terminal.print_message(
+            "note: this data stays encrypted on the disk, which only"
+            " `edgectl node unlock --mounted` can then open"
+        )
+    else:
+        terminal.print_message(
+            "warning: this data and the images stay on the disk, and edgectl cannot delete"
+            " them after the revocation; --wipe deletes them first"
+        )
 
 
 def _set_scheduling(fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling) -> None:
@@ -428,6 +440,7 @@ def _is_approved_by_label(fleet: Fleet, device: EnrolledDevice) -> bool:
     """Return whether labelling a device by name approves it; ask if the device is suspicious."""
     if not fleet.was_never_approved(device):
         return False
+    fleet.require_encryption(device)
     if not _warn_if_suspicious(fleet, device):
         return True
     if terminal.is_interactive():

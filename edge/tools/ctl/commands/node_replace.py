@@ -13,11 +13,17 @@ from msgspec import Struct
 
 from edge import joinfile
 from edge.api.nodes import NodeRow
+from edge.encryption.labels import is_encrypted, split_labels
 from edge.errors import ConfigError, TrustError
 from edge.placement import replicated, slot_kinds
 from edge.tools.ctl.actions import devices as device_actions
 from edge.tools.ctl.actions import replacements
 from edge.tools.ctl.commands.shared import join_file_output, join_tokens, revocation_advice
+from edge.tools.ctl.commands.shared.encryption_options import (
+    EncryptionLabels,
+    check_choice,
+    encryption_options,
+)
 from edge.tools.ctl.commands.shared.join_tokens import TokenRequest
 from edge.tools.ctl.failover import vote_transfer, voter_status
 from edge.tools.ctl.failover.vote_transfer import VoteTransfer
@@ -53,6 +59,7 @@ class ReplaceRequest(Struct, frozen=True, kw_only=True):
     expires: float
     hubs: tuple[str, ...]
     packages: Path | None
+    encryption: EncryptionLabels
     old_id: str | None
     new_id: str | None
     powered_off: bool
@@ -80,6 +87,7 @@ class ReplaceRequest(Struct, frozen=True, kw_only=True):
     type=click.Path(path_type=Path),
     help="Folder with the device packages' SHA256SUMS, for the join command.",
 )
+@encryption_options
 @click.option("--old-id", metavar="ID", help="Revoke this device, even if it is a replacement.")
 @click.option("--new-id", metavar="ID", help="Approve the new device if it has this ID.")
 @click.option(
@@ -100,7 +108,7 @@ def replace_node(opts: GlobalOptions, /, **options: Any) -> None:  # noqa: ANN40
 
     This lists the data that will be lost, and revokes the device once you confirm. It then prints
     the join command, waits for the new device, and shows its ID for approval. The new device gets
-    the name, site, labels, cordon, secrets and vote of the old one.
+    the name, site, labels, encryption, cordon, secrets and vote of the old one.
 
     You can stop the command and run it again later, on any operator's machine. --yes never revokes
     a replacement without --old-id, and never approves the new device: a script passes --new-id.
@@ -195,7 +203,15 @@ def _revoke_and_invite(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevic
         return
     is_revoked = old.name not in fleet.snapshot.devices()
     earlier = _token_in_file(fleet, request)
-    if is_revoked and earlier in {e.id for e in replacements.unused_tokens(fleet, old.name)}:
+    unused = sorted(replacements.unused_tokens(fleet, old.name), key=lambda each: each.issued_at)
+    labels, encryption = split_labels(former_devices.inherited_labels(old))
+    if request.encryption is not None:
+        encryption = dict(request.encryption)
+    elif is_revoked and unused:  # an earlier run has chosen
+        encryption = split_labels(unused[-1].labels)[1]
+    check_choice(fleet, encryption, ())
+    reusable = {each.id for each in unused if split_labels(each.labels)[1] == encryption}
+    if is_revoked and earlier in reusable:
         terminal.print_message(f"{request.file} is still valid; enrol the new device with it")
         return
     if not is_revoked:
@@ -203,7 +219,7 @@ def _revoke_and_invite(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevic
         revocation_advice.fetch_advice_input(fleet)
     terms = TokenRequest(
         site=old.site,
-        labels=former_devices.inherited_labels(old),
+        labels=labels | encryption,
         lifetime=request.expires,
         needs_approval=True,
         replaces=old.name,
@@ -276,8 +292,9 @@ def _wait_for_enrolment(
 
     def obstacle(rows: Sequence[NodeRow]) -> str:
         named = (row for row in rows if row.name == request.name and row.state != "revoked")
-        if any(row.id not in old for row in named):
-            return ""
+        if new := [row for row in named if row.id not in old]:
+            is_reported = all(row.encryption or not is_encrypted(row.labels) for row in new)
+            return "" if is_reported else "enrolled, but has not reported its encryption yet"
         return "not enrolled yet (you can press Ctrl-C, and run this command again later)"
 
     timeout = math.inf if request.timeout is None else request.timeout
@@ -296,6 +313,10 @@ def _approve(
     if request.new_id not in {None, device.id}:
         problem = f"{device.name} has enrolled as {device.id}, not as {request.new_id}"
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {rejection}")
+    if request.encryption is not None and request.encryption != split_labels(device.labels)[1]:
+        problem = f"{device.name} has enrolled with a join token that has other encryption options"
+        advice = f"to replace it again, add --old-id {device.id}"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
     document = device_actions.prepare_approval(fleet, device)
     was_cordoned = former_devices.was_unschedulable(former)
     if document is None:

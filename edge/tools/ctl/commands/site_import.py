@@ -13,6 +13,11 @@ from edge.tools.ctl.apply import site_changes, site_plan, site_sheet
 from edge.tools.ctl.apply.site_plan import SitePlan
 from edge.tools.ctl.apply.site_sheet import SiteSheet
 from edge.tools.ctl.commands.shared import site_join_files
+from edge.tools.ctl.commands.shared.encryption_options import (
+    EncryptionLabels,
+    check_choice,
+    encryption_options,
+)
 from edge.tools.ctl.commands.shared.join_tokens import TokenRequest
 from edge.tools.ctl.commands.shared.site_join_files import JoinFolder
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
@@ -52,6 +57,7 @@ DEFAULT_LIFETIME = 7 * DAY  # the files have to reach many sites
 )
 @click.option("--expires", type=LIFETIME_PARAM, help="How long each file is valid (default: 7d).")
 @click.option("--approve", is_flag=True, help="Let the new devices run nothing until approved.")
+@encryption_options
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait for the devices.")
 @yes_option
 @global_options
@@ -66,6 +72,7 @@ def import_sites(  # noqa: PLR0913 - one parameter for each option
     uses: int | None,
     expires: float | None,
     approve: bool,
+    encryption: EncryptionLabels,
     timeout: float | None,
     yes: bool,
 ) -> None:
@@ -77,20 +84,24 @@ def import_sites(  # noqa: PLR0913 - one parameter for each option
     An empty cell, a missing column and a missing row change nothing. If any row is wrong, no site
     is changed. The command is safe to repeat.
     """
-    if join_files is None and (uses or expires or approve):
-        raise click.UsageError("--uses, --expires and --approve need --join-files")
+    if join_files is None and (uses or expires or approve or encryption):
+        raise click.UsageError("--uses, --expires, --approve and --encrypt need --join-files")
     sheet = _read_sheet(file)
     with open_fleet(opts.context) as fleet:
         plan = _plan(fleet, file, sheet, clears_empty=clear_empty, is_reset=reset)
         folder = None
         if join_files:
             folder = site_join_files.inspect_folder(fleet, join_files, sheet.rows)
+        if folder:
+            site_join_files.require_same_encryption(folder, encryption)
+            check_choice(fleet, encryption, folder.missing)
         _print_plan(fleet, sheet, plan, folder)
         if not dry_run:
             if plan.documents or (folder and folder.missing):
                 terminal.confirm_or_abort("Import these sites?", is_yes=yes)
             terms = TokenRequest(
                 site="",
+                labels=encryption or {},
                 lifetime=expires or DEFAULT_LIFETIME,
                 uses=uses or DEFAULT_USES,
                 needs_approval=approve,

@@ -7,12 +7,12 @@ import click
 
 from edge.api.nodes import VoucherRow
 from edge.documents import Member
+from edge.encryption.labels import split_labels
 from edge.tools.ctl.commands.shared import join_file_output, join_tokens, proxy_option
 from edge.tools.ctl.commands.shared.encryption_options import (
     EncryptionLabels,
     check_choice,
     encryption_options,
-    split_labels,
 )
 from edge.tools.ctl.commands.shared.join_tokens import TokenRequest
 from edge.tools.ctl.commands.shared.revocation_advice import (

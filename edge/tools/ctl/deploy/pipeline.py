@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from edge.documents import Node
+from edge.encryption.workloads import shared_secret_problem
 from edge.errors import ConfigError, ManifestError
 from edge.manifest import Manifest
 from edge.placement import volumes
@@ -174,6 +175,7 @@ def _check_draft(
     problem = (
         leader_problem
         or (_file_problem(fleet, request, planned, draft) if is_manifest else "")
+        or shared_secret_problem(draft.deployment)
         or _remount_problem(draft, is_manifest=is_manifest)
         or site_exceptions.find_unreachable_stop(fleet, draft.running, draft.deployment)
         or ("" if request.leaves_data else refusal.format_refusal(separations))

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from edge.api.nodes import NodeRow
 from edge.documents import Document, Node, Scheduling, Voucher
 from edge.documents.operator_signed import APPROVAL_PENDING
+from edge.encryption.labels import ENCRYPTION_LABELS
 from edge.errors import ConfigError
 from edge.model import control_labels
 from edge.names import APPROVAL_LABEL, FACT_PREFIX, LABEL_KEY, is_label
@@ -35,6 +36,10 @@ LABEL_VALUE_RULE = (
 )
 RESERVED_LABEL_PROBLEM = (
     f"{APPROVAL_LABEL} is reserved; approve devices with `edgectl node approve`"
+)
+ENCRYPTION_LABEL_PROBLEM = (
+    "encryption is chosen when a device enrols; see --encrypt of `edgectl token create`"
+    " and `edgectl node replace`"
 )
 
 MAX_APPROVALS_SHOWN = 3
@@ -78,6 +83,14 @@ def bulk_approval_blocker(
     if not voucher.opens_at <= seen < voucher.closes_at:
         return f"edgectl first saw the device after token {voucher.id} had expired"
     return None
+
+
+def encryption_problem(device: EnrolledDevice, rows: Iterable[NodeRow]) -> str | None:
+    """Return why a device whose join token asks for encryption must not be approved, or None."""
+    if any(e.id == device.id and e.encryption for e in rows):
+        return None
+    advice = "wait for its first report, or revoke it and enrol it again with the latest release"
+    return f"its join token asks for encryption, but it has not reported any; {advice}"
 
 
 def build_device_approval(device: EnrolledDevice, version: int, scope: str, now: float) -> Node:
@@ -172,6 +185,8 @@ def with_label_changes(node: Node, changes: Iterable[str]) -> Node:
     for change in changes:
         if change == f"{APPROVAL_LABEL}-":
             raise ConfigError(f"cannot remove the label: {RESERVED_LABEL_PROBLEM}")
+        if change.endswith("-") and change[:-1] in ENCRYPTION_LABELS:
+            raise ConfigError(f"cannot remove the label: {ENCRYPTION_LABEL_PROBLEM}")
         if change.endswith("-") and LABEL_KEY.fullmatch(change[:-1]):
             labels.pop(change[:-1], None)
         else:
@@ -196,6 +211,8 @@ def label_problem(key: str, value: str) -> str:
     """Return why an operator cannot set a label, or ""."""
     if key == APPROVAL_LABEL:
         return RESERVED_LABEL_PROBLEM
+    if key in ENCRYPTION_LABELS:
+        return ENCRYPTION_LABEL_PROBLEM
     if key.startswith(FACT_PREFIX):
         return "`fact.` labels are reported by the device itself"
     if not LABEL_KEY.fullmatch(key):

@@ -29,6 +29,7 @@ from edge.documents import (
     codec,
     schemas,
 )
+from edge.encryption.labels import is_encrypted
 from edge.errors import ConfigError, EdgeError, RequestError, TrustError, Unreachable, WireError
 from edge.events import audit
 from edge.sealing import SigningKey
@@ -264,10 +265,23 @@ class Fleet(Struct, kw_only=True, dict=True):
     def bulk_approval_blocker(self, device: EnrolledDevice) -> str | None:
         """Return why a device must be approved by name, or None."""
         first_seen = self.store.first_seen
+        if problem := self.encryption_problem(device):
+            return problem
         return approval.bulk_approval_blocker(device, self.ledger, first_seen, self.now())
+
+    def encryption_problem(self, device: EnrolledDevice) -> str | None:
+        """Return why a device cannot be approved even by name, or None."""
+        if not is_encrypted(device.labels):
+            return None
+        return approval.encryption_problem(device, self.snapshot.nodes())
+
+    def require_encryption(self, device: EnrolledDevice) -> None:
+        if problem := self.encryption_problem(device):
+            raise TrustError("not-encrypted", f"cannot approve {device.name}: {problem}")
 
     def next_device_approval(self, device: EnrolledDevice) -> Node:
         """Return the next version of a device's settings, which approves it for this operator."""
+        self.require_encryption(device)
         version = self.store.next_document_version(f"node/{device.id}")
         scope = self.local_operator.scope.name
         return approval.build_device_approval(device, version, scope, self.now())

@@ -12,7 +12,7 @@ from edge.util.text_utils import join_truncated
 
 TABLE_TITLES = (
     *("NAME", "SITE", "STATE", "BOARD", "SYSTEM", "KERNEL", "PODMAN", "TUTTI", "REBOOT"),
-    "IMAGES",
+    *("ENCRYPTION", "IMAGES"),
 )
 DEVICE_COLUMNS = InventoryRow.__struct_fields__[:-1]
 IMAGE_COLUMNS = InventoryImage.__struct_fields__
@@ -47,6 +47,7 @@ def format_table(rows: Iterable[InventoryRow], *, is_wide: bool) -> str:
             *(row.name, row.site, row.state, row.board, row.system, row.kernel, row.podman),
             row.tutti,
             REBOOT_CELLS[row.reboot_required],
+            _encryption_cell(row),
             ", ".join(dict.fromkeys(_image_cell(each, is_wide=is_wide) for each in row.images)),
         )
         for row in rows
@@ -60,10 +61,17 @@ def format_csv(rows: Iterable[InventoryRow]) -> str:
     for row in rows:
         device = tables.pick_fields(row, DEVICE_COLUMNS)
         device["last_seen"] = export.format_time(row.last_seen) if row.last_seen else None
+        device["unlockers"] = " ".join(row.unlockers)
         images = [tables.pick_fields(each, IMAGE_COLUMNS) for each in row.images]
         images = images or [dict.fromkeys(IMAGE_COLUMNS)]
         lines += ((*device.values(), *image.values()) for image in images)
     return csv_text.format_csv(lines)
+
+
+def _encryption_cell(row: InventoryRow) -> str:
+    """Return the state, with the kinds of unlocker; JSON and CSV have their names."""
+    kinds = ", ".join(dict.fromkeys(each.partition(":")[0] for each in row.unlockers))
+    return f"{row.encryption} ({kinds})" if kinds else row.encryption
 
 
 def _full_name(image: InventoryImage, digest_length: int | None = None) -> str:

@@ -18,6 +18,7 @@ from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.closed_sites import awaits_opening
 from edge.health.deployments import is_stopped
 from edge.health.devices import INTENDED_STATES
+from edge.health.encryption import describe_lock
 from edge.health.recovery import failover_delay, is_original_lost
 from edge.health.sites import check_reachability
 from edge.model import conditions
@@ -297,7 +298,8 @@ def _alert(row: AlertRow) -> Item:
 def _device(row: NodeRow, problems: Sequence[Problem], now: float) -> Item:
     if row.sickness:
         state = "degraded" if row.state in {"ready", *INTENDED_STATES} else row.state
-        detail = f"{row.sickness.summary}; {row.sickness.advice}"
+        summary = describe_lock(row) if row.is_locked else row.sickness.summary
+        detail = f"{summary}; {row.sickness.advice}"
         return Item(name=row.name, state=state, ok=False, detail=detail)
     fault = next((each.summary for each in problems if each.code != row.state), "")
     fault = fault.removeprefix(f"{row.name}: ")

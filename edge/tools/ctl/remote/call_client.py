@@ -15,15 +15,18 @@ from edge.events import audit
 from edge.model import Value
 from edge.names import deployment_of
 from edge.remote import frames, handshake, support
+from edge.remote.bodies import VolumeRequest
 from edge.remote.channel import RemoteCallChannel
 from edge.remote.handshake import KEY_BYTES, EphemeralKey
 from edge.tools.ctl.fleet import rejections
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.remote.stream import DeviceStream, HubFrameTransport
+lazy from edge.tools.ctl.remote import encrypted_volumes
 
 HANDSHAKE_TIMEOUT = 15.0
 """Seconds to wait for a device's handshake, which takes about 1 s over a mobile network."""
+VOLUME_WRITING_CALLS = frozenset({"volume-import", "volume-in", "volume-restore"})
 _COPY_CONTINUES = "the device may have copied all files, some or none; check them, or copy again"
 IF_INTERRUPTED = frozendict(
     {
@@ -62,6 +65,8 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     if (key := fleet.support_key) and (problem := support.request_problem(name, arguments)):
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{key.title} {problem}; ask an operator")
     member = verify_enrolment(fleet, node)
+    if name in VOLUME_WRITING_CALLS and isinstance(body, VolumeRequest):
+        encrypted_volumes.check_upload(fleet, member, body)
     ephemeral = EphemeralKey(os.urandom(KEY_BYTES))
     transport = _new_transport(fleet, node)
     try:

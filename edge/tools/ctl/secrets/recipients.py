@@ -4,6 +4,8 @@ from collections.abc import Iterable, Mapping
 
 from edge import placement
 from edge.documents import Deployment
+from edge.encryption.labels import is_encrypted
+from edge.encryption.workloads import requires_encryption
 from edge.model import Workload
 from edge.names import FACT_PREFIX
 from edge.placement import slot_kinds
@@ -24,7 +26,14 @@ def devices_using_secret(
     """
     consumers = {each.name: each for each in workloads_using_secret(deployment, name)}
     known = ((consumers[w], node) for w, node in running if w in consumers and node in devices)
-    return {node for workload, node in known if may_run_workload(workload, devices[node])}
+    # The hub reports where workloads run, so it could name a plain device for one of a group.
+    protected = {name for name, each in consumers.items() if requires_encryption(deployment, each)}
+    return {
+        node
+        for workload, node in known
+        if may_run_workload(workload, devices[node])
+        if workload.name not in protected or is_encrypted(devices[node].labels)
+    }
 
 
 def per_device_workload_recipients(

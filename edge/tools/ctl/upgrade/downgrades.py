@@ -1,12 +1,15 @@
-"""Refuses a downgrade while an order or a layout switch is in force.
+"""Refuses a downgrade while an order or a layout switch is in force, or a device is encrypted.
 
-UNTIL 0.8.0: release 0.6.0 cannot read either.
+UNTIL 0.8.0: release 0.6.0 supports none of these.
 """
 
 from collections.abc import Iterable, Iterator
 
 from edge.api.deployments import Status
+from edge.api.nodes import NodeRow
 from edge.documents import schemas
+from edge.documents.upgrades import Release
+from edge.encryption.labels import is_encrypted
 from edge.errors import ConfigError
 from edge.model.switches import BLOCKED, SWITCHING
 from edge.tools.ctl.fleet.fleet import Fleet
@@ -22,6 +25,15 @@ def check_downgrade(fleet: Fleet, schema: int, problem: str) -> None:
     statuses = filter(None, (fleet.hub.status(name)[0] for name in sorted(ledger.deployments)))
     if ignored := next(find_ignored(ledger, statuses), ""):
         raise ConfigError(f"{problem}: the older release would ignore {ignored}")
+
+
+def check_encrypted_devices(release: Release, nodes: Iterable[NodeRow]) -> None:
+    """Raise `ConfigError` if a release could neither start on encrypted devices nor unlock them."""
+    names = [each.name for each in nodes if is_encrypted(each.labels) and each.state != "revoked"]
+    if names and 0 < release.schema <= schemas.OLDEST_SCHEMA:
+        problem = f"it cannot open or unlock the encrypted devices {join_truncated(names)}"
+        advice = "first replace them with `edgectl node replace NAME --no-encrypt`"
+        raise ConfigError(f"cannot install {release.version}: {problem}; {advice}")
 
 
 def find_ignored(ledger: Ledger, statuses: Iterable[Status]) -> Iterator[str]:

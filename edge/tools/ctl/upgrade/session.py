@@ -13,7 +13,7 @@ from edge.tools.ctl.build.upload import wait_for_second_copy
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.upgrade import orders, plan, release_store
-from edge.tools.ctl.upgrade.downgrades import check_downgrade
+from edge.tools.ctl.upgrade.downgrades import check_downgrade, check_encrypted_devices
 from edge.tools.ctl.upgrade.plan import RebootInput, ReleasePlan, UpgradePlan
 from edge.tools.ctl.upgrade.release_store import LocalRelease
 from edge.tools.image.releases import dropped_features
@@ -66,6 +66,7 @@ class UpgradeSession:
         plan.check_hub_version(self.fleet.snapshot.hub_info(), usable)
         plan.check_staged_releases(self.fleet.snapshot.deployments().values(), usable)
         for each in usable:
+            check_encrypted_devices(each, self.nodes)
             check_downgrade(self.fleet, each.schema, f"cannot install {each.version}")
         groups = [plan.devices_to_change(each, self.nodes) for each in usable]
         is_new = orders.needs_signature(usable, self.before, self.progress, sum(map(len, groups)))

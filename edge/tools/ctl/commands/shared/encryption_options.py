@@ -10,12 +10,10 @@ from msgspec import Struct
 from edge.documents import schemas
 from edge.encryption.labels import (
     ANY_NEIGHBOUR,
-    ANYWHERE,
-    ENCRYPTED_LABEL,
-    ENCRYPTION_LABELS,
-    UNLOCK_HUB_LABEL,
     UNLOCK_NEIGHBOUR_LABEL,
+    encryption_labels,
     is_encrypted,
+    unlocks_from_anywhere,
 )
 from edge.errors import ConfigError
 from edge.tools.ctl.fleet.fleet import Fleet
@@ -77,23 +75,14 @@ def _build_labels(choice: _Choice) -> EncryptionLabels:
     if choice.boot_offline_with == ANY_NEIGHBOUR:
         problem = f"--boot-offline-with cannot name a device called {ANY_NEIGHBOUR}"
         raise click.UsageError(f"{problem}; for any neighbour, use --boot-offline")
-    labels = {}
-    if neighbour := ANY_NEIGHBOUR if choice.boot_offline else choice.boot_offline_with:
-        labels[UNLOCK_NEIGHBOUR_LABEL] = neighbour
-    if choice.unlock_from_anywhere:
-        labels[UNLOCK_HUB_LABEL] = ANYWHERE
+    neighbour = ANY_NEIGHBOUR if choice.boot_offline else choice.boot_offline_with or ""
+    is_anywhere = choice.unlock_from_anywhere
     if choice.encrypt:
-        return {ENCRYPTED_LABEL: "true", **labels}
-    if labels:
+        return encryption_labels(offline_neighbour=neighbour, from_anywhere=is_anywhere)
+    if neighbour or is_anywhere:
         options = "--boot-offline, --boot-offline-with and --unlock-from-anywhere"
         raise click.UsageError(f"{options} need --encrypt")
     return None if choice.encrypt is None else {}
-
-
-def split_labels(labels: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
-    """Return a device's ordinary labels, and those that record its encryption."""
-    encryption = {key: value for key, value in labels.items() if key in ENCRYPTION_LABELS}
-    return {key: value for key, value in labels.items() if key not in encryption}, encryption
 
 
 def check_choice(fleet: Fleet, encryption: EncryptionLabels, sites: Collection[str]) -> None:
@@ -107,16 +96,21 @@ def check_choice(fleet: Fleet, encryption: EncryptionLabels, sites: Collection[s
     if not encryption:
         return
     # UNTIL 0.8.0: a hub of 0.6.0 cannot unlock devices.
-    if fleet.snapshot.hub_info().schema <= schemas.OLDEST_SCHEMA:
+    hub = fleet.snapshot.hub_info()
+    if hub.on_trial:
+        problem = "cannot encrypt devices: the hub's upgrade could still be rolled back"
+        raise ConfigError(f"{problem}; wait until `edge-hub upgrade` has ended")
+    if hub.schema <= schemas.OLDEST_SCHEMA:
         problem = f"cannot encrypt devices: the hub runs {schemas.OLDEST_RELEASE}"
         raise ConfigError(f"{problem}; upgrade edge-hub first")
     for warning in _describe_trade_offs(encryption):
         terminal.print_message(f"warning: {warning}")
+    terminal.print_message("note: devices unlock each other only after `edgectl node approve`")
 
 
 def _describe_trade_offs(labels: Mapping[str, str]) -> Iterator[str]:
     neighbour = labels.get(UNLOCK_NEIGHBOUR_LABEL)
-    is_anywhere = labels.get(UNLOCK_HUB_LABEL) == ANYWHERE
+    is_anywhere = unlocks_from_anywhere(labels)
     if neighbour == ANY_NEIGHBOUR:
         yield "a thief who takes any two devices of the site can read them"
     elif neighbour:

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 
 from edge.documents import Secret
+from edge.encryption.labels import UNLOCK_NEIGHBOUR_LABEL, is_encrypted
 from edge.health import backups
 from edge.registry import access, error_responses
 from edge.secrets import secret_values
@@ -28,6 +29,11 @@ def print_data_loss(fleet: Fleet, devices: Collection[str]) -> bool:
         terminal.print_message(f"{row.name} ({row.id}) at {row.site} is {row.state}; {data}")
         for line in lines:
             terminal.print_message(f"  {line}")
+        if row.is_locked:
+            advice = f"if it is in place, `edgectl node unlock {row.name}` brings it back"
+            terminal.print_message(
+                f"warning: {row.name} is only locked, and has all its data; {advice}"
+            )
         for replica in (each for each in fleet.snapshot.replicas() if each.node == row.name):
             if state := backups.describe_backups(replica, fleet.now()):
                 terminal.print_message(f"  {replica.slot}: {state}")
@@ -60,8 +66,10 @@ def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
             names.add(copy.name)
     held = sorted(names)
     subject = "the revoked device" if len(devices) == 1 else "the revoked devices"
+    condition = _describe_exposure(fleet, devices)
     if secrets := [name for name in held if not access.is_login_secret_name(name)]:
-        terminal.print_message(f"{subject} held {', '.join(secrets)}: rotate these secrets")
+        advice = f"{condition}rotate these secrets"
+        terminal.print_message(f"{subject} held {', '.join(secrets)}: {advice}")
     passwords = {
         f"{deployment.name}/{workload.backup.password_secret}"
         for deployment in fleet.ledger.deployments.values()
@@ -75,5 +83,16 @@ def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
         )
     for registry in registry_logins.registries_in_secrets(fleet, held):
         command = error_responses.login_command(registry)
-        advice = f"change the password at the registry, then {command}"
+        advice = f"{condition}change the password at the registry, then {command}"
         terminal.print_message(f"{subject} held the login for {registry}: {advice}")
+
+
+def _describe_exposure(fleet: Fleet, devices: set[str]) -> str:
+    """Return when a thief can read the secrets of encrypted devices, or "" if any is plain."""
+    labels = [fleet.ledger.labels_of(each) for each in devices]
+    if not all(map(is_encrypted, labels)):
+        return ""
+    cases = "was taken while running, or was unlocked after the theft (see `edgectl events`)"
+    if any(UNLOCK_NEIGHBOUR_LABEL in each for each in labels):
+        cases = f"was stolen with a device that it boots offline with, {cases}"
+    return f"its disk is encrypted; if it {cases}, "

@@ -13,14 +13,16 @@ from msgspec.structs import replace
 
 from edge import joinfile
 from edge.documents import Voucher
+from edge.encryption.labels import split_labels
 from edge.errors import ConfigError, StoreError
 from edge.tools.ctl.commands.shared import join_tokens
+from edge.tools.ctl.commands.shared.encryption_options import EncryptionLabels
 from edge.tools.ctl.commands.shared.join_tokens import TokenRequest
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.trust import authority
 from edge.util import files
-from edge.util.text_utils import decode_text
+from edge.util.text_utils import decode_text, join_truncated
 
 
 class JoinFolder(Struct, kw_only=True):
@@ -33,6 +35,8 @@ class JoinFolder(Struct, kw_only=True):
     """The sites whose file has a token that has expired or was revoked."""
     unsubmitted: list[tuple[Voucher, bytes]] = field(default_factory=list)
     """The tokens in existing files that the hub lacks, each with its signed form."""
+    tokens: list[Voucher] = field(default_factory=list)
+    """The tokens of all existing files."""
 
     def file(self, site: str) -> Path:
         return self.path / f"{site}.toml"
@@ -53,11 +57,23 @@ def inspect_folder(fleet: Fleet, path: Path, sites: Iterable[str]) -> JoinFolder
             folder.missing.append(site)
             continue
         token, signed = _parse_token(content, fleet.context.fleet, site, folder.file(site))
+        folder.tokens.append(token)
         if token.closes_at <= fleet.now() or token.id in fleet.ledger.closed:
             folder.unusable.append(site)
         elif token.id not in on_hub:
             folder.unsubmitted.append((token, signed))
     return folder
+
+
+def require_same_encryption(folder: JoinFolder, encryption: EncryptionLabels) -> None:
+    """Raise if the folder would have join files with other encryption than the command's."""
+    if encryption is None and not folder.missing:
+        return
+    others = (e.site for e in folder.tokens if split_labels(e.labels)[1] != (encryption or {}))
+    if sites := join_truncated(others):
+        problem = f"the join files for {sites} were made with other encryption options"
+        advice = "repeat those options, or choose another folder"
+        raise ConfigError(f"cannot use {folder.path}: {problem}; {advice}")
 
 
 def _parse_token(content: bytes, fleet: str, site: str, file: Path) -> tuple[Voucher, bytes]:

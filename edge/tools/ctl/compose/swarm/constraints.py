@@ -1,8 +1,10 @@
 """Translates ``deploy.placement`` into device labels."""
 
 import re
+from collections.abc import Iterable
 
 from edge import names
+from edge.encryption.labels import ENCRYPTED_LABEL
 from edge.tools.ctl.compose.document.nodes import YamlCursor
 from edge.tools.ctl.compose.models import Notice
 from edge.tools.ctl.compose.selection import NODE_LABEL
@@ -16,6 +18,7 @@ LABEL_ADVICE = (
     " and write `node.labels.KEY == VALUE`"
 )
 SYNTAX_ADVICE = "write `node.hostname == DEVICE` or `node.labels.KEY == VALUE`"
+ENCRYPTION_CONSTRAINT = f"node.labels.{ENCRYPTED_LABEL} == true"
 _CONSTRAINT = re.compile(r"([^=!\s]+)\s*(==|!=)\s*(.*)")
 _LABEL_ATTRIBUTE = re.compile(r"(?:node|engine)\.labels\.(.+)")
 
@@ -24,13 +27,11 @@ def read_constraints(
     service: YamlCursor, *, has_secrets: bool
 ) -> tuple[dict[str, str], list[Notice]]:
     """Return the labels that a service requires, and a notice for each other constraint."""
-    at = find(service, "deploy", "placement", "constraints")
-    if at is None:
-        return {}, []
-    entries = at.lenient_items() if at.is_list else (at.child(at.node, 0),)
     labels: dict[str, str] = {}
     notices = []
-    for entry in entries:
+    for entry in _entries(service):
+        if _names_encryption(entry):
+            continue
         try:
             label = _required_label(text_at(entry), has_secrets=has_secrets)
         except ValueError as error:
@@ -40,6 +41,26 @@ def read_constraints(
             why = "it contradicts an earlier one; remove one of them"
             notices.append(Notice(f"constraint {entry.quoted_value} is ignored: {why}", entry))
     return labels, notices
+
+
+def requires_encryption(service: YamlCursor) -> bool:
+    """Return whether a service needs an encrypted device. This constraint is never ignored."""
+    entries = [each for each in _entries(service) if _names_encryption(each)]
+    for entry in entries:
+        if text_at(entry).replace(" ", "") != ENCRYPTION_CONSTRAINT.replace(" ", ""):
+            raise entry.invalid_value_error(f"write `{ENCRYPTION_CONSTRAINT}`")
+    return bool(entries)
+
+
+def _names_encryption(entry: YamlCursor) -> bool:
+    return ENCRYPTED_LABEL in text_at(entry).lower()
+
+
+def _entries(service: YamlCursor) -> Iterable[YamlCursor]:
+    at = find(service, "deploy", "placement", "constraints")
+    if at is None:
+        return ()
+    return at.lenient_items() if at.is_list else (at.child(at.node, 0),)
 
 
 def _required_label(constraint: str, *, has_secrets: bool) -> tuple[str, str] | None:

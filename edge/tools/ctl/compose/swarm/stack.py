@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from edge.encryption.labels import encryption_labels
 from edge.manifest.swarm import SwarmPlacement
 from edge.tools.ctl.compose.document.nodes import YamlCursor
 from edge.tools.ctl.compose.models import ComposeProject, Notice
@@ -154,6 +155,9 @@ def _place_services(
             max_per_device=_max_per_device(service) if is_free else 0,
         )
         _apply_placement(service.table, placements[name])
+        required = service.table.get("require", {})
+        if constraints.requires_encryption(service.at) and isinstance(required, dict):
+            service.table["require"] = required | encryption_labels()
     return placements
 
 

@@ -17,6 +17,7 @@ from edge.tools.ctl.deploy.loading.request import DeployNotice, DeployRequest
 from edge.tools.ctl.deploy.previews import (
     busy_replicas,
     job_files,
+    plain_disks,
     seed_plan,
     typos,
     value_plan,
@@ -93,9 +94,11 @@ def _warnings(
     against_running = replace(draft.impact_input, before=draft.running)
     yield from typos.find_likely_typos(against_running)
     yield from job_files.unloaded_file_warnings(against_running)
+    nodes = draft.impact_input.nodes.values()
+    yield from plain_disks.find_warnings(draft.running, draft.deployment, nodes)
     yield from rule_canaries.untested_warnings(draft.deployment)
-    yield from _unknown_names(fleet, draft.deployment, draft.impact_input.nodes.values())
-    labels = {key for each in draft.impact_input.nodes.values() for key in each.labels}
+    yield from _unknown_names(fleet, draft.deployment, nodes)
+    labels = {key for each in nodes for key in each.labels}
     yield from (str(warning) for key, warning in request.literal_placeholders if key in labels)
     yield from _stopped_replicas(draft, device_rows.devices_by_replica(rows.replicas, request.name))
     progress = rotation_status.rotation_progress(request.name, rows.replicas)
