@@ -53,7 +53,7 @@ class HubRoute(Struct, frozen=True, kw_only=True):
 
 def encrypted_devices(ledger: Ledger) -> list[str]:
     """Return the IDs of the encrypted devices, including revoked ones."""
-    return [e for e in ledger.members if labels.is_encrypted(labels.signed_labels(ledger, e))]
+    return [e for e in ledger.members if labels.is_encrypted(ledger.labels_of(e))]
 
 
 def site_address(address: str) -> str:

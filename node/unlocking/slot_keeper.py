@@ -91,7 +91,7 @@ class SlotKeeper(OptionalService):
     @property
     def _labels(self) -> Mapping[str, str]:
         ledger = self._context.agent.ledger
-        return labels.signed_labels(ledger, ledger.me)
+        return ledger.labels_of(ledger.me)
 
     def _update_slots(self, stored: SlotFile) -> None:
         """Add and remove slots, and repair a damaged copy. A failure is tried again at `wake`."""

@@ -107,7 +107,7 @@ class HubProxy(Struct, kw_only=True):
         The hub unlocks a device that connects from its site's address, which a proxy lends out.
         """
         ledger = self.agent.ledger
-        site_labels = (labels.signed_labels(ledger, each.device) for each in ledger.plan_members)
+        site_labels = (ledger.labels_of(each.device) for each in ledger.plan_members)
         if not (self.agent.device.is_encrypted or any(map(labels.is_encrypted, site_labels))):
             return True
         local = client.get_extra_info("sockname")[0]
