@@ -556,6 +556,7 @@ class ServiceRegistry:
             has_copies=lambda: self.replication.loaded is not None,
             open_backup=lambda request: self.backups.load().open_backup(request),
             list_backups=lambda: self.backups.loaded.list_backups() if self.backups.loaded else (),
+            unlocking=self.unlocking.load,
             failure_log=self._exchange.failure_log,
             journal=daemon.system_journal,
             pause_folder=daemon.settings.pause_folder,

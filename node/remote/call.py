@@ -32,6 +32,7 @@ from node.disk.journal_mapping import JournalMapping
 from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.remote.stream import CallStream
+lazy from edge.encryption.protocol import UnlockReply, UnlockRequest
 
 
 class Copies(Protocol):
@@ -86,6 +87,14 @@ class Copies(Protocol):
         """Yield a temporary, crash-consistent copy of a volume that these replicas write to."""
 
 
+class Unlocking(Protocol):
+    """The service of a locked device (`node.unlocking.locked`)."""
+
+    def operator_requests(self) -> tuple[UnlockRequest, ...]: ...
+
+    def accept_reply(self, reply: UnlockReply, by: str) -> bool: ...
+
+
 class BackupReader(Protocol):
     """Reads one path of a backup (`node.backup.reading`)."""
 
@@ -118,6 +127,8 @@ class HandlerContext:
     has_copies: Callable[[], bool]
     """Returns False if the device certainly has no copy, so that nothing needs to be loaded."""
     open_backup: Callable[[ReadVersionRequest], AbstractAsyncContextManager[BackupReader]]
+    unlocking: Callable[[], Unlocking]
+    """May be called only while the device is locked."""
     failure_log: Path
     """The file with the log of the last failed upgrade."""
     log_counter: LogFileCounter = field(default_factory=LogFileCounter)

@@ -29,6 +29,7 @@ from node.remote import (
     ping_handler,
     port_forward_handler,
     restart_handler,
+    unlock_handler,
     wipe_handler,
 )
 from node.remote.call import HandlerSpec, RemoteCall
@@ -104,6 +105,12 @@ HANDLERS: Mapping[str, HandlerSpec] = frozendict(
             targets_container=False,
             targets_host=True,
             serves_locked=True,
+        ),
+        "unlock": HandlerSpec(
+            serve=unlock_handler.accept_reply, targets_container=False, serves_locked=True
+        ),
+        "unlock-request": HandlerSpec(
+            serve=unlock_handler.send_requests, targets_container=False, serves_locked=True
         ),
         "volume-backup": HandlerSpec(
             serve=volume_copy.back_up_volume, targets_container=False, volume=BackUpVolumeRequest

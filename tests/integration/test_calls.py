@@ -88,6 +88,7 @@ def ask(box, container):
                 copies=None,
                 open_backup=None,
                 has_copies=lambda: False,
+                unlocking=None,
                 failure_log=None,
                 host=SimpleNamespace(fleet="f"),
                 agent=SimpleNamespace(

@@ -86,6 +86,7 @@ class FakeDevice:
             copies=None,
             open_backup=None,
             has_copies=lambda: False,
+            unlocking=None,
             failure_log=self.agent.device.store.folder / "failure.log",
             reconciler=SimpleNamespace(operator_restart=lambda *_, **__: nullcontext()),
         )

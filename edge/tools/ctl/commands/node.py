@@ -13,6 +13,7 @@ from edge.tools.ctl.actions import devices as device_actions
 from edge.tools.ctl.commands.node_network import network
 from edge.tools.ctl.commands.node_replace import replace_node
 from edge.tools.ctl.commands.node_ssh import ssh
+from edge.tools.ctl.commands.node_unlock import unlock
 from edge.tools.ctl.commands.shared.revocation_advice import (
     fetch_advice_input,
     print_data_loss,
@@ -56,6 +57,7 @@ def node() -> None:
 node.add_command(network)
 node.add_command(replace_node)
 node.add_command(ssh)
+node.add_command(unlock)
 
 
 @node.command()

@@ -20,7 +20,7 @@ from edge.errors import ConfigError, EdgeError
 from edge.model import conditions
 from edge.remote import exec_stream
 from edge.remote.bodies import DeviceLogsRequest
-from edge.tools.ctl.actions import devices, reboots, replicas, rollouts
+from edge.tools.ctl.actions import devices, reboots, replicas, rollouts, unlocks
 from edge.tools.ctl.actions import secrets as secret_actions
 from edge.tools.ctl.dashboard import console_backups
 from edge.tools.ctl.deploy.previews import brief_text, data_warnings
@@ -283,6 +283,31 @@ def _reboot(fleet: Fleet, name: str) -> Proposal:
     )
 
 
+def _unlock(fleet: Fleet, name: str) -> Proposal:
+    unlocks.require_permission(fleet)
+    prepared = unlocks.prepare_unlock(fleet, name, unlocks.operator_keys(fleet))
+    if prepared is None:
+        raise CommandExit(ExitCode.FAILURE, f"{name} is not locked")
+
+    def submit(_: Output) -> None:
+        unlocks.submit_unlock(fleet, prepared)
+        unlocks.wait_for_restarts(fleet, (name,))
+
+    lines = [prepared.describe(), "Whoever has the unlocked device can read its data and secrets."]
+    if prepared.has_moved:
+        lines.append(f"warning: {unlocks.THEFT_WARNING}")
+    return Proposal(
+        title=f"Unlock {name}",
+        button="Unlock",
+        lines=lines,
+        back=f"/nodes/{name}",
+        content=prepared,
+        submit=submit,
+        question=f"Type “{name}” to confirm that it is at its site",
+        answer=name,
+    )
+
+
 def _control(action: RolloutAction, fleet: Fleet, name: str) -> Proposal:
     prepared = rollouts.prepare_control(fleet, name, action)
     result = f"The hub accepted the {action}. Go back to the dashboard to follow the rollout."
@@ -324,6 +349,7 @@ ACTIONS: Mapping[str, Callable[[Fleet, str], Proposal]] = {
     "backups": _backups,
     "approve": _approve,
     "reboot": _reboot,
+    "unlock": _unlock,
     "pause": partial(_control, "pause"),
     "resume": partial(_control, "resume"),
     "promote": partial(_control, "promote"),

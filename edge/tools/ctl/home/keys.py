@@ -195,6 +195,15 @@ def unlock_operator(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
     return operator_key_from_seeds(key.name, body), body
 
 
+def unlock_openers(path: Path) -> dict[str, sealing.Opener]:
+    """Return the decryption keys in an operator key, root key or recovery file, by public key."""
+    if read(path).kind == "operator":
+        key = unlock_operator(path)[0]
+        return {key.seal: key.opener}
+    root = unlock_root_key(path)
+    return {sealing.exchange_of(root.public): root}
+
+
 def operator_key_from_seeds(name: str, body: bytes) -> OperatorKey:
     """Return the operator key derived from 64 bytes of seeds, or from 32 if it only signs."""
     signer = sealing.SigningKey(body[: sealing.SEED_BYTES])

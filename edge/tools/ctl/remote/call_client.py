@@ -35,6 +35,7 @@ IF_INTERRUPTED = frozendict(
         "reboot": "the device may still reboot; see `edgectl get nodes`",
         "restart": "the replica may still restart; see `edgectl ps`",
         "run": "the job may still run; see `edgectl runs` before you repeat it",
+        "unlock": "the device may be unlocked; see `edgectl get inventory`",
         "volume-import": "the device may still copy the folder; see `edgectl volumes`",
         "volume-in": _COPY_CONTINUES,
         "volume-promote": "the device may still replace the data; see `edgectl volumes`",
