@@ -262,6 +262,12 @@ SECURITY_PARTS = {
             "edge/trust",
         ),
     ),
+    "operator-unlock": Part(
+        10,
+        "a plain neighbour, `node unlock` in all its forms, and a destroyed key",
+        integration("operator_unlock"),
+        ("edge/encryption", "edge/tools/ctl/actions", "node/unlocking"),
+    ),
 }
 
 CONTAINERS_PARTS = {

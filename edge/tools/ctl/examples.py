@@ -63,5 +63,9 @@ EXAMPLES = {
         "n1 --file join.toml --no-wait": "finish it later",
     },
     "node ssh": {"root@n1": "open a shell", "root@n1 -- -i ops.key uptime": "run a command"},
+    "node unlock": {
+        "till-2": "unlock one device",
+        "--site store-7": "after a power cut with a new address",
+    },
     "node drain": {"n1 --wait": "before maintenance"},
 }
