@@ -29,6 +29,7 @@ from edge.util.units import MIB
 
 REPLY_TIMEOUT = 30.0
 RESTART_TIMEOUT = 120.0
+MAX_POLL_INTERVAL = 2.0
 THEFT_WARNING = "a stolen device looks the same; first ask someone at the site whether it is there"
 NO_SLOT_ADVICE = "ask an earlier operator, or pass a root key or the recovery file with --key"
 
@@ -117,7 +118,7 @@ def wait_for_restarts(fleet: Fleet, names: Collection[str]) -> None:
         pending = join_truncated(each for each in names if each not in unlocked)
         return f"{pending} still locked or restarting" if pending else ""
 
-    condition = Precondition(name="the unlock", obstacle=obstacle)
+    condition = Precondition(name="the unlock", obstacle=obstacle, max_interval=MAX_POLL_INTERVAL)
     loop.wait(condition, loop.periodic(fleet.hub.nodes), RESTART_TIMEOUT)
     for name in names:
         fleet.ui.print_message(f"{name}: unlocked")
