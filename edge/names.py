@@ -70,6 +70,12 @@ NAME_RULE = "lower-case letters, digits and inner hyphens, at most 63"
 LABEL_KEY = re.compile(r"[a-z0-9]([a-z0-9._/-]{0,61}[a-z0-9])?")
 LABEL_VALUE = re.compile(r"([A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?)?")
 FACT_PREFIX = "fact."
+ENCRYPTED_LABEL = "tutti.encrypted"
+UNLOCK_NEIGHBOUR_LABEL = "tutti.unlock-neighbour"
+"""Who may unlock the device even while locked or plain: ``any``, or a device's name."""
+UNLOCK_HUB_LABEL = "tutti.unlock-hub"
+"""With ``anywhere``, the hub does not check the device's address."""
+ENCRYPTION_LABELS = (ENCRYPTED_LABEL, UNLOCK_NEIGHBOUR_LABEL, UNLOCK_HUB_LABEL)
 APPROVAL_LABEL = "tutti.approval"
 """The reserved label of device settings that approve nothing; see `edge.trust.approvals`."""
 SLOT = re.compile(

@@ -2,14 +2,10 @@
 
 from collections.abc import Mapping
 
-ENCRYPTED_LABEL = "tutti.encrypted"
-UNLOCK_NEIGHBOUR_LABEL = "tutti.unlock-neighbour"
-"""Who may unlock the device even while locked or plain: `ANY_NEIGHBOUR`, or a device's name."""
-UNLOCK_HUB_LABEL = "tutti.unlock-hub"
-"""With `ANYWHERE`, the hub does not check the device's address."""
+from edge.names import ENCRYPTED_LABEL, ENCRYPTION_LABELS, UNLOCK_HUB_LABEL, UNLOCK_NEIGHBOUR_LABEL
+
 ANY_NEIGHBOUR = "any"
 ANYWHERE = "anywhere"
-ENCRYPTION_LABELS = (ENCRYPTED_LABEL, UNLOCK_NEIGHBOUR_LABEL, UNLOCK_HUB_LABEL)
 
 
 def encryption_labels(

@@ -14,6 +14,7 @@ from edge.documents import Trust
 from edge.encryption import labels
 from edge.encryption.reasons import Reason
 from edge.encryption.slots import SlotFile, Unlocker
+from edge.names import UNLOCK_NEIGHBOUR_LABEL
 from edge.trust import Ledger, authority, secrets
 
 NEIGHBOUR_SLOTS_MAX = 16
@@ -137,7 +138,7 @@ def neighbour_key(
 
 def _neighbours(ledger: Ledger, own_labels: Mapping[str, str]) -> list[Unlocker]:
     """Return the named neighbour and those that follow this device in a ring of device IDs."""
-    named = own_labels.get(labels.UNLOCK_NEIGHBOUR_LABEL)
+    named = own_labels.get(UNLOCK_NEIGHBOUR_LABEL)
     eligible = [
         Unlocker(kind="neighbour", name=enrolled.member.name, key=key, device=device)
         for device, enrolled in ledger.members.items()

@@ -1,8 +1,9 @@
 """Decides which workloads, and so which secrets and volumes, must stay on encrypted devices."""
 
 from edge.documents import Deployment
-from edge.encryption.labels import ENCRYPTED_LABEL, is_encrypted
+from edge.encryption.labels import is_encrypted
 from edge.model import Workload
+from edge.names import ENCRYPTED_LABEL
 from edge.placement import colocation
 
 REQUIREMENT = f'require = {{ "{ENCRYPTED_LABEL}" = "true" }}'

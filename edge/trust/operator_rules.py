@@ -25,9 +25,8 @@ from edge.documents import (
     Voucher,
     schemas,
 )
-from edge.encryption.labels import split_labels
 from edge.model import Workload
-from edge.names import deployment_of, is_label
+from edge.names import ENCRYPTION_LABELS, deployment_of, is_label
 from edge.rollout import waves, windows
 from edge.rollout.shapes import Rollout, Window
 from edge.trust import authority, host_access
@@ -287,7 +286,7 @@ def _check_encryption_labels(context: VerificationInput, document: Node) -> Refu
     token = ledger.vouchers.get(ledger.members[document.device].member.voucher)
     earlier = token.labels if token else ledger.labels_of(document.device)
     is_known = token is not None or document.device in ledger.nodes
-    if not is_known or split_labels(document.labels)[1] == split_labels(earlier)[1]:
+    if not is_known or all(document.labels.get(e) == earlier.get(e) for e in ENCRYPTION_LABELS):
         return None
     problem = (
         f"only its join token decides whether {document.name} is encrypted, and who unlocks it"

@@ -19,10 +19,9 @@ from msgspec.structs import replace
 from edge.api.nodes import NodeRow
 from edge.documents import Document, Node, Scheduling, Voucher
 from edge.documents.operator_signed import APPROVAL_PENDING
-from edge.encryption.labels import ENCRYPTION_LABELS
 from edge.errors import ConfigError
 from edge.model import control_labels
-from edge.names import APPROVAL_LABEL, FACT_PREFIX, LABEL_KEY, is_label
+from edge.names import APPROVAL_LABEL, ENCRYPTION_LABELS, FACT_PREFIX, LABEL_KEY, is_label
 from edge.trust import Enrolled, Ledger, approvals
 from edge.util.text_utils import join_truncated
 

@@ -10,12 +10,12 @@ from msgspec import Struct
 from edge.documents import schemas
 from edge.encryption.labels import (
     ANY_NEIGHBOUR,
-    UNLOCK_NEIGHBOUR_LABEL,
     encryption_labels,
     is_encrypted,
     unlocks_from_anywhere,
 )
 from edge.errors import ConfigError
+from edge.names import UNLOCK_NEIGHBOUR_LABEL
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.options import NAME_PARAM
 from edge.tools.ctl.output import terminal

@@ -3,8 +3,9 @@
 from collections.abc import Collection
 
 from edge.documents import Secret
-from edge.encryption.labels import UNLOCK_NEIGHBOUR_LABEL, is_encrypted
+from edge.encryption.labels import is_encrypted
 from edge.health import backups
+from edge.names import UNLOCK_NEIGHBOUR_LABEL
 from edge.registry import access, error_responses
 from edge.secrets import secret_values
 from edge.tools.ctl.failover import voter_status

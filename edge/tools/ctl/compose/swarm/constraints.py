@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 
 from edge import names
-from edge.encryption.labels import ENCRYPTED_LABEL
+from edge.names import ENCRYPTED_LABEL
 from edge.tools.ctl.compose.document.nodes import YamlCursor
 from edge.tools.ctl.compose.models import Notice
 from edge.tools.ctl.compose.selection import NODE_LABEL
