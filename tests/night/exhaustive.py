@@ -647,6 +647,18 @@ DEVICE_HEALTH_PARTS = {
         ),
         ("node/boot", "node/device", "node/uplink", "edge/tools/lab", "edge/tools/ctl/lab"),
     ),
+    "encrypted-disks": Part(
+        30,
+        "the raw disk of an encrypted device, and a device that stays locked",
+        integration("encrypted_disk locked_device"),
+        (
+            "node/encryption",
+            "node/boot/prepare_disk.py",
+            "node/wipe.py",
+            "node/daemon.py",
+            *SICKNESS,
+        ),
+    ),
     "sick-primary": Part(
         25,
         "a broken disk, Podman or tunnel on the device that has the replicas and the address",
