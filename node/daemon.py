@@ -324,7 +324,7 @@ class _Daemon:
             unlimited=self.agent.facts.unlimited,
             metrics_folder=str(state / endpoint.SOCKETS_FOLDER),
             leader_folder=str(state / "leaders"),
-            networks=str(state / "network"),
+            networks=str(private / "network"),
             files=str(private / "files"),
             outputs_folder=str(private / "handed"),
             is_unit=self.settings.guard == "unit",

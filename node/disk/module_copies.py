@@ -34,6 +34,7 @@ MODULES = (
     "edge.events.audit",
     "edge.services.explanations",
     "edge.util.xattrs",
+    "node.containers.host_folders",
     "node.containers.podman_stream",
     "node.device.http_messages",
     "node.failover.downtime",

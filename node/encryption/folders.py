@@ -8,7 +8,7 @@ ENCRYPTED_FOLDER = "encrypted"
 ENCRYPTED_FORMAT = 2
 """The format of an encrypted device's state folder. Release 0.6.0 refuses to open it."""
 LOCKED_RUN_FOLDER = "locked"
-"""Within the run folder: what a locked daemon writes, and the unlocked one must not find."""
+"""Within the run folder: what a locked daemon has instead of its private folder."""
 SLOTS_FILE_NAME = "unlock.json"
 SLOTS_FILES = (SLOTS_FILE_NAME, f"copies/{SLOTS_FILE_NAME}")
 """The two copies of the key slots, relative to the state folder."""

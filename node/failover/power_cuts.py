@@ -112,6 +112,8 @@ class PowerCutGuard:
 
     def _set_boot_record(self, boot: BootRecord) -> None:
         self._boot = boot
+        if self._agent.device.is_locked:  # the wait begins when the device can run replicas
+            return
         with suppress(StoreError):  # a daemon restart then counts as a boot, and waits again
             self._store.run.save(BOOT_RECORD_FILE, boot)
 

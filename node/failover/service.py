@@ -105,14 +105,11 @@ class FailoverService:
             problem = f"cannot listen for neighbours on UDP port {port}: {error}"
             raise ConfigError(f"{problem}; set another mesh_port on all devices") from error
         run = self.settings.run
-        device = self.agent.device
-        # To the unlocked daemon, the boot must be new: this one has neither data nor containers.
-        boot_folder = device.store.private_folder if device.is_locked else run
         self.failover_loop = FailoverLoop(
             agent=self.agent,
             mesh=self.mesh,
             leases=LeaseGuard(run, is_unit=self.settings.guard == "unit"),
-            store=FailoverStore(device.store.state, RunFolder(boot_folder)),
+            store=FailoverStore(self.agent.device.store.state, RunFolder(run)),
             port=self.settings.mesh_port,
             clock=seconds_since_boot,
             on_desired_change=self.wakeups.request_replan,

@@ -20,7 +20,7 @@ from edge.rollout.shapes import Rollout
 from edge.secrets import sealed_text
 from edge.trust import Ledger
 from node.device.device import Device
-from node.device.state_files import StateFile
+from node.device.state_files import StateFile, StateFolder
 from node.device.store import MAX_STATE_FILE_BYTES
 from node.rollout import blue_green, failures, migrations, revision_rules, rollback
 from node.rollout.bake_time import BakeCriteria, BakeResults, BakeState, BakeTracker, HealthSample
@@ -65,6 +65,8 @@ BAKE_FILE = StateFile(
     order="deterministic",
     was_split=True,
 )
+FAILURE_LOGS_FILE = StateFile("failure-logs.json", dict[str, str], on_damage="ignore")
+"""On an encrypted device, `BakeState.lines` is in this private file instead."""
 MIGRATIONS_FILE = StateFile(
     "migrations.json", dict[str, Migration], on_damage="set-aside", order="deterministic"
 )
@@ -116,8 +118,12 @@ class RolloutManager(Struct, kw_only=True):
         folder = self.device.store.state
         self.bake.state = folder.load(BAKE_FILE) or BakeState()
         self.migrations = folder.load(MIGRATIONS_FILE) or {}
-        for failure in self.bake.record_daemon_restart(self.device.clock()):
-            self._emit_failed(failure)
+        if self.device.is_encrypted:
+            lines = StateFolder(self.device.store.private_folder).load(FAILURE_LOGS_FILE) or {}
+            self.bake.state = replace(self.bake.state, lines=lines)
+        if not self.device.is_locked:  # no revision has caused that start
+            for failure in self.bake.record_daemon_restart(self.device.clock()):
+                self._emit_failed(failure)
         self.proofs.restore(
             folder.load(PEER_HEALTH_FILE) or [], folder.load(ABSTENTIONS_FILE) or []
         )
@@ -410,8 +416,14 @@ class RolloutManager(Struct, kw_only=True):
 
     def _save(self) -> None:
         folder = self.device.store.state
+        state = self._state_to_save()
+        if self.device.is_encrypted:
+            private = StateFolder(self.device.store.private_folder)
+            with suppress(StoreError):  # the state must not depend on its logs
+                private.save_if_changed(FAILURE_LOGS_FILE, state.lines)
+            state = replace(state, lines={})
         if self.bake.state != BakeState() or folder.exists(BAKE_FILE.name):
-            folder.save_if_changed(BAKE_FILE, self._state_to_save())
+            folder.save_if_changed(BAKE_FILE, state)
 
     def _state_to_save(self) -> BakeState:
         """Leave out the failures on migrated data.
