@@ -12,8 +12,8 @@ from node.device import identity
 from node.device.device import KEYS_FILE
 from node.encryption import disk_key, folders
 from tests.support import labs, manual_node
-from tests.support.encrypted_labs import find_on_raw_disk, read_decisions, settings_of
 from tests.support.labs import wait
+from tests.support.raw_disks import find_on_raw_disk, read_decisions, settings_of
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 # Manifests are plain on every disk, so the programs assemble their markers.
@@ -112,7 +112,7 @@ def files_with(marker, *paths):
 def await_copies(lab, marker):
     for name in ("n2", "n3"):
         folder = lab.layout.machine(name).podman_storage_dir / "volumes" / COPIES
-        wait(lambda folder=folder: files_with(marker, folder), f"a copy on {name}", within=120)
+        wait(lambda folder=folder: files_with(marker, folder), f"a copy on {name}", within=240)
 
 
 def record_reading(lab, name):

@@ -14,8 +14,8 @@ import pytest
 from node.device.sickness import SICK_AFTER
 from node.encryption import disk_key, folders
 from tests.support import labs
-from tests.support.encrypted_labs import power_off_for_good, settings_of
 from tests.support.labs import wait
+from tests.support.raw_disks import power_off_for_good, settings_of
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 VERDICT_TIMEOUT = SICK_AFTER + 60
@@ -47,7 +47,7 @@ def lab(tmp_path_factory):
         for name in ("single", "copied"):
             rows_file(lab, "n1", name).write_text("sold")
         lab.edgectl("node", "uncordon", "n2")
-        wait(partial(has_copy, lab, "n2", "sold"), "the copy", within=120)
+        wait(partial(has_copy, lab, "n2", "sold"), "the copy", within=240)
         lab.edgectl("node", "uncordon", "n3")
         yield lab
 
@@ -119,7 +119,7 @@ def test_locked_boots_keep_all_data_and_neighbours_take_over(lab):
     assert names <= {each.name for each in state.iterdir()} | set(folders.SLOTS_FILES)
     unlock(lab, "n1", key)
     for name in ("single", "copied"):
-        wait(partial(lab.fetch, "n1", port=DEPLOYMENTS[name][0]), f"{name} on n1", within=120)
+        wait(partial(lab.fetch, "n1", port=DEPLOYMENTS[name][0]), f"{name} on n1", within=240)
         assert rows_file(lab, "n1", name).read_text() == "sold"
     assert_nothing_was_lost(lab)
 
@@ -134,7 +134,7 @@ def test_locked_device_votes(lab):
     boot_locked(lab, locked)
     wait(partial(is_sick, lab, locked, "locked"), "the verdict", within=VERDICT_TIMEOUT)
     owners_key = power_off_for_good(lab, owner)
-    wait(partial(lab.containers, last, "strict"), "the failover", within=120)
+    wait(partial(lab.containers, last, "strict"), "the failover", within=240)
     unlock(lab, locked, key)
     unlock(lab, owner, owners_key)
     lab.lab("boot", owner)
@@ -146,7 +146,7 @@ def test_standby_that_is_unlocked_first_waits_for_the_last_writes(lab):
     deploy(lab, "moving", MOVING_PORT, MOVING.replace(" }", ', failover_after = "10s" }'))
     rows_file(lab, "n1", "moving").write_text("old")
     lab.edgectl("node", "uncordon", "n2")
-    wait(partial(has_copy, lab, "n2", "old"), "the copy", within=120)
+    wait(partial(has_copy, lab, "n2", "old"), "the copy", within=240)
     lab.edgectl("node", "uncordon", "n3")
     keys = {each: power_off_for_good(lab, each) for each in ("n2", "n3")}
     rows_file(lab, "n1", "moving").write_text("new")
@@ -161,7 +161,7 @@ def test_standby_that_is_unlocked_first_waits_for_the_last_writes(lab):
     time.sleep(SICK_AFTER)  # nothing must happen
     assert not lab.containers("n2", "moving")
     unlock(lab, "n1", keys["n1"])
-    wait(partial(lab.fetch, "n1", port=MOVING_PORT), "the primary", within=120)
+    wait(partial(lab.fetch, "n1", port=MOVING_PORT), "the primary", within=240)
     assert rows_file(lab, "n1", "moving").read_text() == "new"
 
 

@@ -7,8 +7,8 @@ import re
 import pytest
 
 from node.device.state_files import StateFile
-from tests.support.encrypted_labs import read_decisions
 from tests.support.labs import ROOT
+from tests.support.raw_disks import read_decisions
 
 pytestmark = pytest.mark.slow
 WRITES = re.compile(
