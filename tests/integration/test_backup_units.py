@@ -1,4 +1,4 @@
-"""A device backs up, is wiped, and restores as its own replacement, all under systemd."""
+"""Under systemd, a device backs up, is wiped and restores, and fills a volume from a folder."""
 
 import re
 import time
@@ -107,3 +107,24 @@ def test_a_wiped_device_restores_its_backup(till: Device) -> None:
         fleet.edgectl("node", "replace", till.name, "--new-id", new["id"], "--timeout", "10m")
         till.wait(lambda: till.containers("till"), "the restore")
         assert till.run(LIST_FILES) == files
+
+
+def test_a_volume_is_filled_from_the_folders_of_a_docker_host(till: Device) -> None:
+    def copy(source: str, name: str, code: int = 0) -> str:
+        words = ("volumes", "restore", "--from-device", source, f"till/{name}@{till.name}")
+        return till.lab.edgectl(*words, code=code).stderr
+
+    docker = "/var/lib/docker/volumes/till_data/_data"
+    home = "/home/me/till"
+    for folder in (docker, home):
+        till.run(f"umask 077; mkdir -p {folder}; {WRITE_FILES.replace(FOLDER, folder)}")
+    files = till.run(LIST_FILES.replace(FOLDER, docker))
+    copy(docker, "data")
+    check_sandbox(till)
+    assert till.run(LIST_FILES) == files
+    for private in ("/", "/var/lib", "/var/lib/tutti-node", FOLDER):
+        assert "belongs to" in copy(private, "other", code=1)
+    assert "mount --bind" in copy(home, "home", code=1)
+    till.run("mount --bind /home/me /mnt")
+    copy("/mnt/till", "home")
+    assert till.run(LIST_FILES.replace("till_data", "till_home")) == files
