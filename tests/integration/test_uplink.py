@@ -197,6 +197,17 @@ async def test_deploy_announcement_wakes_podman(tmp_path):
             await asyncio.sleep(0.05)
 
 
+async def test_neither_a_report_nor_the_will_follows_the_status_of_a_shutdown(tmp_path):
+    site = long_lived_site(tmp_path)
+    async with running(site.mosquitto()):
+        async with linked(site) as link:
+            await link.announce_offline(is_shut_down=True)
+            assert not await link.send_report(builders.report(N1))
+        async with online(site.settings(site.hub()), STATUS) as hub:
+            ((_, payload),) = await messages(hub, 1)
+    assert json.loads(payload) == {"state": "offline", "is_shut_down": True}
+
+
 async def test_a_device_that_stops_does_not_wait_for_a_silent_broker(tmp_path):
     """Otherwise a restart just after a lost connection would take half a minute."""
     site = long_lived_site(tmp_path)
