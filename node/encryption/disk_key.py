@@ -1,7 +1,7 @@
 """The one key of a device's encrypted folders. Failures raise `StoreError`."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from edge.errors import StoreError, TrustError
@@ -34,6 +34,9 @@ def unlock(settings: Settings, key: bytes) -> None:
             raise TrustError("wrong-key", f"cannot unlock {folder}: that is another disk's key")
         for each in _folders(settings, identifier):
             fscrypt.add_key(each, key)
+    with suppress(StoreError):  # only now can a damaged copy be repaired
+        if files.read(settings.state / KEY_FILE, at_most=fscrypt.KEY_BYTES) != key:
+            files.write(settings.state / KEY_FILE, key)
 
 
 def read(settings: Settings) -> bytes:

@@ -2,17 +2,23 @@
 
 import itertools
 import os
+import shutil
 import time
 from dataclasses import replace
 
 import pytest
 
 from edge import documents, joinfile, sealing
-from edge.errors import ConfigError, DiskNotPrepared, StoreError, TrustError
+from edge.errors import ConfigError, DiskNotPrepared, RuntimeFailure, StoreError, TrustError
+from edge.remote.wipe import WipeStatus
 from edge.util import files
+from node import wipe
 from node.boot import prepare_disk
 from node.device import device
 from node.encryption import disk_key, folders, fscrypt
+from node.remote.wipe_handler import WIPE_FILE
+from node.rollout.bake_time import BakeState, BakingRevision
+from node.rollout.manager import BAKE_FILE, RolloutManager
 from node.settings import Settings
 from tests.support import builders as a
 from tests.support.disks_and_cgroups import FORGETFUL, LoopDisk
@@ -46,7 +52,12 @@ def settings(disk):
 
 def settings_on(disk):
     files.make_folder(disk.path / "state")
-    return Settings(state=disk.path / "state", containers=disk.path / "containers")
+    return Settings(
+        state=disk.path / "state",
+        containers=disk.path / "containers",
+        run=disk.path.with_name("run"),
+        podman=f"unix://{disk.path}/no-socket",
+    )
 
 
 def open_device(settings):
@@ -89,12 +100,15 @@ def test_wrong_key_unlocks_nothing(disk, settings, key):
     assert not disk_key.is_unlocked(settings)
 
 
-def test_damaged_copy_of_the_key_is_not_returned(settings):
+def test_damaged_copy_of_the_key_is_not_returned_and_the_next_unlock_repairs_it(disk, settings):
     prepare_disk.prepare(settings, JOIN)
+    key = disk_key.read(settings)
     files.overwrite(settings.state / disk_key.KEY_FILE, bytes(8))
     with pytest.raises(StoreError):
         disk_key.read(settings)
-    assert disk_key.is_unlocked(settings)
+    disk.reboot()
+    disk_key.unlock(settings, key)
+    assert disk_key.read(settings) == key
 
 
 def test_store_on_another_disk_is_unlocked_too(tmp_path, disk, settings):
@@ -185,3 +199,78 @@ def test_file_system_without_the_feature_is_refused_unchanged(tmp_path):
         assert sorted(disk.path.rglob("*")) == before
     finally:
         disk.close()
+
+
+def podman_info(settings, **changed):
+    store = settings.containers / "storage"
+    return {"store": {"graphRoot": store, "volumePath": store / "volumes"} | changed}
+
+
+@pytest.mark.parametrize("moved", ["graphRoot", "volumePath"])
+def test_store_is_refused_while_podman_uses_a_plain_folder(disk, settings, moved):
+    prepare_disk.prepare(settings, JOIN)
+    guard = open_device(settings).store_guard
+    with pytest.raises(RuntimeFailure):
+        guard.check(lambda: podman_info(settings, **{moved: disk.path / "elsewhere"}))
+    assert guard.find_plain_folder() == disk.path
+    guard.check(lambda: podman_info(settings))
+    assert guard.find_plain_folder() is None
+
+
+def test_podman_is_not_asked_about_a_locked_or_deleted_store(disk, settings):
+    prepare_disk.prepare(settings, JOIN)
+    guard = open_device(settings).store_guard
+    settings.containers.rmdir()
+    with pytest.raises(RuntimeFailure):
+        guard.check(pytest.fail)
+    disk.reboot()
+    with pytest.raises(RuntimeFailure):
+        open_device(settings).store_guard.check(pytest.fail)
+
+
+def test_device_whose_encrypted_folder_came_back_plain_writes_nothing_there(disk, settings):
+    prepare_disk.prepare(settings, JOIN)
+    identity = open_device(settings).identity
+    folder = settings.state / folders.ENCRYPTED_FOLDER
+    shutil.rmtree(folder)
+    for _ in ("missing", "plain"):
+        opened = open_device(settings)
+        assert opened.identity.public == identity.public
+        assert opened.store_guard.find_plain_folder() == folder
+        assert not opened.store.private_folder.is_relative_to(disk.path)
+        folder.mkdir(exist_ok=True)
+
+
+def test_locked_starts_do_not_count_against_a_baking_revision(disk, settings):
+    def start():
+        manager = RolloutManager(device=open_device(settings), emit_event=print)
+        manager.load()
+        return manager.bake.state
+
+    prepare_disk.prepare(settings, JOIN)
+    state = BakeState(watched={"shop/web": BakingRevision(version=2, has_begun=True)})
+    open_device(settings).store.state.save(BAKE_FILE, state)
+    assert start() != state
+    disk.reboot()
+    assert start() == state
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_wipe_overwrites_the_slots_and_locks_the_disk(disk, settings, is_locked):
+    prepare_disk.prepare(settings, JOIN)
+    before = open_device(settings)
+    slots = os.urandom(100)
+    for name in (*folders.SLOTS_FILES, f"damaged/{folders.SLOTS_FILE_NAME}"):
+        files.write(settings.state / name, slots)
+    files.write(before.store.private_folder / "logs" / "web.log", b"a line")
+    before.store.state.save(WIPE_FILE, WipeStatus(id="0" * 16))
+    if is_locked:
+        disk.reboot()
+    assert slots in disk.read_raw()
+    wipe.run(settings)
+    status = before.store.state.load(WIPE_FILE)
+    assert status.has_destroyed_key
+    assert bool(status.problems) != is_locked  # there is no Podman, which a locked wipe never asks
+    assert slots not in disk.read_raw()
+    after = open_device(settings)
+    assert (after.is_locked, after.identity.public) == (True, before.identity.public)
