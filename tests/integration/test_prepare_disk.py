@@ -266,11 +266,11 @@ def test_wipe_overwrites_the_slots_and_locks_the_disk(disk, settings, is_locked)
     before.store.state.save(WIPE_FILE, WipeStatus(id="0" * 16))
     if is_locked:
         disk.reboot()
-    assert slots in disk.read_raw()
+    assert disk.read_raw().count(slots)
     wipe.run(settings)
     status = before.store.state.load(WIPE_FILE)
     assert status.has_destroyed_key
     assert bool(status.problems) != is_locked  # there is no Podman, which a locked wipe never asks
-    assert slots not in disk.read_raw()
+    assert disk.read_raw().count(slots) == 0
     after = open_device(settings)
     assert (after.is_locked, after.identity.public) == (True, before.identity.public)

@@ -65,9 +65,13 @@ class LoopDisk:
         self._mount()
 
     def reboot(self) -> None:
-        """Mount the disk again, which makes the kernel forget its keys."""
-        run("umount", self.path)
-        self._mount()
+        """Mount a copy of the disk, for which the kernel has no keys.
+
+        The original may stay mounted in the namespace of a test that runs at the same time.
+        """
+        run("sync", "--file-system", self.path)
+        self.save_state()
+        self.restore_state()
 
     def read_raw(self) -> bytes:
         run("sync", "--file-system", self.path)
