@@ -4,18 +4,21 @@ All machines of a lab share one subnet, so its hub counts as part of every site.
 get a smaller subnet without the hub, and the hub's machine translates their addresses.
 """
 
-import json
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
+from edge.tools.ctl.lab.lab_fleet import LabFleet
+from edge.tools.lab.controller import LabController
 from edge.tools.lab.layout import LabLayout, LabMachine
 from edge.tools.lab.network import switch
-from node.device import slot_store
+from node.device import journal, slot_store
 from node.encryption import disk_key
 from node.settings import Settings
+from node.status import EVENTS_FILE
 from tests.soak.unattended.hardware import Hardware
 from tests.support import labs
 from tests.support.labs import Lab
@@ -26,6 +29,9 @@ SHOP, ELSEWHERE, THIEF = "198.51.100.7", "192.0.2.8", "203.0.113.66"
 SITE_PREFIX = 29
 """Covers the floating address and the first four devices."""
 HUB_PORT = 8443
+TIMEOUT = 150.0
+ASKING_TIME = 10.0
+"""Seconds in which a locked device asks each of its unlockers several times."""
 
 
 class EncryptedLab:
@@ -33,19 +39,21 @@ class EncryptedLab:
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
-        self.hardware = Hardware(lab, disk_mib=0)
-        self.devices = self.hardware.devices
         self._addresses: dict[str, str] = {}
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Take note of the devices that the lab has now."""
+        self.hardware = Hardware(self.lab, disk_mib=0)
+        self.controller = LabController(self.hardware.layout)
+        self.fleet = LabFleet(self.controller, lambda _: None)
 
     def move(self, address: str, *devices: str) -> None:
         """Make the hub see new connections of these devices at a public address."""
         self._addresses |= dict.fromkeys(devices, address)
-        self.translate_addresses()
-
-    def translate_addresses(self) -> None:
         rules = "".join(
-            f"ip saddr {self.lab.address(device)} tcp dport {HUB_PORT} snat to {address}; "
-            for device, address in self._addresses.items()
+            f"ip saddr {self.lab.address(device)} tcp dport {HUB_PORT} snat to {public}; "
+            for device, public in self._addresses.items()
         )
         chain = f"chain input {{ type nat hook input priority 100; {rules}}}"
         script = f"table ip wan; delete table ip wan; table ip wan {{ {chain}; }}"
@@ -53,7 +61,11 @@ class EncryptedLab:
 
     def power_cycle(self, *devices: str) -> None:
         self.hardware.power_off(*devices)
+        self.power_on(*devices)
+
+    def power_on(self, *devices: str) -> None:
         for device in devices:
+            assert not self.has_key(device)
             self.hardware.power_on(device)
 
     def state(self, device: str) -> Path:
@@ -82,7 +94,7 @@ class EncryptedLab:
             )
 
         try:
-            labs.wait(has_arrived, f"{device} reports {expected}", every=0.1)
+            labs.wait(has_arrived, f"{device} reports {expected}", within=TIMEOUT, every=0.1)
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.status(device)}\n{self.lab.logs()}") from None
 
@@ -90,10 +102,19 @@ class EncryptedLab:
         for device in devices:
             self.wait_for(device, is_locked=False)
 
+    def assert_stay_locked(self, *devices: str, hub_problem: str) -> None:
+        for device in devices:
+            self.wait_for(device, is_locked=True, hub_problem=hub_problem)
+        time.sleep(ASKING_TIME)
+        assert not any(map(self.has_key, devices))
+
+    def last_unlocker(self, device: str) -> str:
+        return self.events(device, "unlocked")[-1].removeprefix("unlocked by ")
+
     def events(self, device: str, kind: str) -> list[str]:
         """Return the texts of the events that a device has stored."""
-        listed = json.loads(self.lab.run(device, "edge-node events -n 5000 -o json"))
-        return [each["text"] for each in listed if each["kind"] == kind]
+        stored = journal.load(self.state(device) / EVENTS_FILE).since(0)
+        return [each.text for each in stored if each.kind == kind]
 
 
 @contextmanager

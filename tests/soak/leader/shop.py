@@ -256,9 +256,11 @@ def read_manifest(name: str) -> dict:
 
 
 @contextmanager
-def start_shop(folder: Path, copies: int, version: int, profile: str) -> Iterator[LeaderShop]:
+def start_shop(
+    folder: Path, copies: int, version: int, profile: str, *options: str
+) -> Iterator[LeaderShop]:
     """Start a lab with three devices, ready for the first deploy."""
-    with labs.lab(folder, "--site", f"{SITE}:3", f"--profile={profile}") as lab:
+    with labs.lab(folder, "--site", f"{SITE}:3", f"--profile={profile}", *options) as lab:
         shop = LeaderShop(lab, copies)
         shop.prepare(version)
         try:
