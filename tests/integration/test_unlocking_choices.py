@@ -6,6 +6,7 @@ The tests share a lab, and run in order. n1 is a plain device at another site, f
 import statistics
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -52,6 +53,15 @@ def database_hosts(site: EncryptedLab, devices=SITE) -> list[str]:
     return [each for each in devices if site.lab.fetch(each, port=8081)]
 
 
+def find_store(site: EncryptedLab, device: str) -> Path:
+    return site.hardware.layout.machine(device).podman_storage_dir
+
+
+def has_copy(site: EncryptedLab, host: str) -> bool:
+    standbys = (find_store(site, each) for each in SITE if each != host)
+    return any(any(each.glob("volumes/.tutti-replication/**/rows")) for each in standbys)
+
+
 def measure_boot(site: EncryptedLab, *devices: str) -> dict[str, float]:
     """Cut the power of these devices; return the seconds that each one then needs to serve."""
     site.hardware.power_off(*devices)
@@ -72,7 +82,9 @@ def measure_boot(site: EncryptedLab, *devices: str) -> dict[str, float]:
 
 def test_a_site_boots_without_the_hub_and_moves_nothing(site):
     hosts = database_hosts(site)
-    wait(lambda: any(site.events(each, "seeded") for each in SITE), "the first copy", within=TIMEOUT)
+    (host,) = hosts
+    (find_store(site, host) / "volumes/tutti-till_data/_data/rows").write_text("sold")
+    wait(lambda: has_copy(site, host), "the first copy", within=TIMEOUT)
     site.lab.cut_hub_and_broker()
     delays = []
     for _ in range(POWER_CUTS):
@@ -81,8 +93,8 @@ def test_a_site_boots_without_the_hub_and_moves_nothing(site):
         plain = seconds.pop("n1")
         delays.append(max(seconds.values()) - plain)
         print(f"plain {plain:.1f} s, encrypted {max(seconds.values()):.1f} s", flush=True)
-    for kind in ("takeover", "fork"):
-        assert not any(site.events(each, kind) for each in SITE)
+    assert not any(site.events(each, "takeover") for each in SITE)
+    assert not any("diverged" in text for each in SITE for text in site.events(each, "replication"))
     assert statistics.median(delays) <= DELAY_MAX
 
 

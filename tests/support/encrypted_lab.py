@@ -15,10 +15,10 @@ from edge.tools.ctl.lab.lab_fleet import LabFleet
 from edge.tools.lab.controller import LabController
 from edge.tools.lab.layout import LabLayout, LabMachine
 from edge.tools.lab.network import switch
-from node.device import journal, slot_store
+from node.device import slot_store
 from node.encryption import disk_key
 from node.settings import Settings
-from node.status import EVENTS_FILE
+from node.status import read_events
 from tests.soak.unattended.hardware import Hardware
 from tests.support import labs
 from tests.support.labs import Lab
@@ -113,8 +113,7 @@ class EncryptedLab:
 
     def events(self, device: str, kind: str) -> list[str]:
         """Return the texts of the events that a device has stored."""
-        stored = journal.load(self.state(device) / EVENTS_FILE).since(0)
-        return [each.text for each in stored if each.kind == kind]
+        return [each["text"] for each in read_events(self.state(device)) if each["kind"] == kind]
 
 
 @contextmanager
