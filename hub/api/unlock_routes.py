@@ -86,7 +86,7 @@ class UnlockRoutes:
         now = self._writer.clock()
         if refusal := protocol.check_device(request, ledger):
             token = ledger.vouchers.get(request.token)
-            is_shared = addresses.is_shared(address, token.site, ledger, now) if token else None
+            is_shared = addresses.is_shared(address, "", token.site, ledger, now) if token else None
             return UnlockReply(refusal=refusal, address=address, is_shared=is_shared)
         key = self._writer.identity.key
         sighting = Sighting(address=address, reply_key=request.reply_key, at=now)
@@ -94,7 +94,8 @@ class UnlockRoutes:
         is_rehearsal = protocol.is_from_unlocked_device(request, ledger, key)
         if is_rehearsal:
             addresses.claim(request.device, sighting)
-        is_shared = addresses.is_shared(address, ledger.site_of(request.device), ledger, now)
+        site = ledger.site_of(request.device)
+        is_shared = addresses.is_shared(address, request.device, site, ledger, now)
         reply = UnlockReply()
         if request.box:
             keys = {sealing.exchange_of(each.public): each for each in (key, *self._retired)}
@@ -103,7 +104,6 @@ class UnlockRoutes:
             )
         if reply.sealed_key and not is_rehearsal:  # a thief's daemon would not report it
             name = ledger.members[request.device].member.name
-            site = ledger.site_of(request.device)
             text = f"released the key of {name} to {address}"
             self._writer.emit_event("key-released", name, text, node=name, site=site)
         return replace(reply, address=address, is_shared=is_shared)

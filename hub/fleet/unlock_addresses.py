@@ -3,7 +3,7 @@
 from msgspec import Struct, field
 
 from edge.encryption.unlockers import ADDRESS_CHECK_INTERVAL
-from edge.trust import Ledger
+from edge.trust import Ledger, secrets
 
 CLAIM_LIFETIME = 2 * ADDRESS_CHECK_INTERVAL
 """Seconds after which the provider may have given a silent device's address to another site."""
@@ -39,10 +39,19 @@ class UnlockAddresses(Struct, kw_only=True):
         self._claimants.setdefault(sighting.address, set()).add(device)
         self._first_claim_at = min(self._first_claim_at, sighting.at)
 
-    def is_shared(self, address: str, site: str, ledger: Ledger, now: float) -> bool | None:
-        """Return whether another site has an address; None while some may not have asked yet."""
-        for device in self._claimants.get(address, ()):
-            is_current = now < self._claims[device].at + CLAIM_LIFETIME
-            if is_current and ledger.site_of(device) != site and not ledger.is_revoked(device):
+    def is_shared(
+        self, address: str, device: str, site: str, ledger: Ledger, now: float
+    ) -> bool | None:
+        """Return whether another site has a device's address; None while the hub cannot know.
+
+        A join file on a stolen card can enrol a device, so the claim of an unapproved device does
+        not count against an approved one.
+        """
+        is_approved = bool(secrets.approvers(ledger, device))
+        for other in self._claimants.get(address, ()):
+            if ledger.site_of(other) == site or ledger.is_revoked(other):
+                continue
+            is_current = now < self._claims[other].at + CLAIM_LIFETIME
+            if is_current and (not is_approved or secrets.approvers(ledger, other)):
                 return True
         return False if now >= self._first_claim_at + ADDRESS_CHECK_INTERVAL else None

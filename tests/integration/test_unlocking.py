@@ -209,7 +209,9 @@ def test_an_enrolment_survives_a_power_cut_after_each_step(site):
         prepare = ("-m", "node.cli", "prepare-disk", f"--state={machine.state}", f"--join={join}")
         subprocess.run([*prefix, *prepare], env=environment, check=True)
         script = ("-c", STOP_AFTER_WRITE, str(machine.state / step), *arguments)
-        enrolment = subprocess.run([*prefix, *script], env=environment, check=False, timeout=TIMEOUT)
+        enrolment = subprocess.run(
+            [*prefix, *script], env=environment, check=False, timeout=TIMEOUT
+        )
         assert enrolment.returncode == 99, step
         site.controller.kill("n4")
     assert not site.has_key("n4")

@@ -139,3 +139,31 @@ def test_returns_only_own_usable_addresses_without_duplicates(any_machine):
     assert set(result) <= {each.address for each in any_machine.addresses}
     assert all(map(addresses.is_usable_by_peers, result))
     assert set(addresses.external_addresses(any_machine)) <= set(result)
+
+
+@pytest.mark.parametrize(
+    ("local", "remote", "is_lan"),
+    [
+        ("192.168.1.5", "192.168.1.6", True),
+        ("192.168.1.5", "192.168.2.6", False),
+        ("192.168.1.5", "192.168.1.5", False),
+        ("192.168.1.5", "10.88.0.2", False),
+        ("10.88.0.1", "10.88.0.2", False),
+        ("10.8.0.1", "10.8.0.2", False),
+        ("10.8.0.1", "192.168.1.6", False),
+    ],
+)
+def test_containers_routers_and_vpns_are_not_on_the_lan(local, remote, is_lan):
+    kinds = {"192.168.1.5": "", "10.88.0.1": "bridge", "10.8.0.1": "tun"}
+    network = NetworkState(
+        interfaces=tuple(
+            Interface(index=index, kind=kind, mac=b"abcdef")
+            for index, kind in enumerate(kinds.values(), CARD)
+        ),
+        addresses=tuple(
+            InterfaceAddress(address=address, interface=index, prefix=24)
+            for index, address in enumerate(kinds, CARD)
+        ),
+        gateways=frozenset({CARD}),
+    )
+    assert addresses.is_on_same_lan(network, local, remote) == is_lan

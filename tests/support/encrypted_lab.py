@@ -51,8 +51,9 @@ class EncryptedLab:
     def move(self, address: str, *devices: str) -> None:
         """Make the hub see new connections of these devices at a public address."""
         self._addresses |= dict.fromkeys(devices, address)
+        machines = {each.name: each for each in self.hardware.layout.machines}
         rules = "".join(
-            f"ip saddr {self.lab.address(device)} tcp dport {HUB_PORT} snat to {public}; "
+            f"ip saddr {machines[device].address} tcp dport {HUB_PORT} snat to {public}; "
             for device, public in self._addresses.items()
         )
         chain = f"chain input {{ type nat hook input priority 100; {rules}}}"

@@ -25,7 +25,10 @@ def site(me: a.Device, *more: bytes, **chosen: Mapping[str, str] | None) -> Ledg
         own = chosen.get(device.name, DEFAULT)
         token = a.voucher(device.name, labels=dict(DEFAULT if own is None else own))
         member = a.member(device, voucher=token.id)
-        envelopes += [a.signed(token), a.signed(member, a.signing_key(f"join {token.id}"), device.sign)]
+        envelopes += [
+            a.signed(token),
+            a.signed(member, a.signing_key(f"join {token.id}"), device.sign),
+        ]
         if own is not None:
             envelopes.append(a.signed(a.node(device, member=a.digest(member), labels=dict(own))))
     return a.ledger_of([*envelopes, *more], me=me.id)

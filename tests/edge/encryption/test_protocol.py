@@ -31,7 +31,9 @@ REVOKED = a.signed(a.revocation(devices=(N1.id,)))
 def ask_n2(slot, *more, asker=N1, **chosen):
     """Return the disk key that the asker gets, or the reason of the refusal."""
     requester = Requester(asker.id, asker.sign)
-    reply = protocol.answer_as_neighbour(requester.request(slot), N2_KEYS, site(N2, *more, **chosen))
+    reply = protocol.answer_as_neighbour(
+        requester.request(slot), N2_KEYS, site(N2, *more, **chosen)
+    )
     return requester.unwrap(slot, reply) or reply.refusal
 
 

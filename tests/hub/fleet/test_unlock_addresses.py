@@ -3,7 +3,7 @@
 from edge.encryption.unlockers import ADDRESS_CHECK_INTERVAL
 from hub.fleet.unlock_addresses import CLAIM_LIFETIME, Sighting, UnlockAddresses
 from tests.support import builders as a
-from tests.support.key_slots import N1, SHOP, THIEF, site
+from tests.support.key_slots import N1, N2, SHOP, THIEF, site
 
 
 def claimed(*places):
@@ -14,17 +14,22 @@ def claimed(*places):
 
 
 def test_an_address_is_shared_only_with_another_site():
-    assert claimed(SHOP).is_shared(SHOP, "other", site(N1), 1.0)
-    assert not claimed(SHOP).is_shared(SHOP, "home", site(N1), 1.0)
+    assert claimed(SHOP).is_shared(SHOP, N2.id, "other", site(N1), 1.0)
+    assert not claimed(SHOP).is_shared(SHOP, N2.id, "home", site(N1), 1.0)
 
 
 def test_a_claim_ends_with_a_move_a_revocation_or_silence():
     revoked = site(N1, a.signed(a.revocation(devices=(N1.id,))))
-    assert not claimed(SHOP, THIEF).is_shared(SHOP, "other", site(N1), 1.0)
-    assert not claimed(SHOP).is_shared(SHOP, "other", revoked, 1.0)
-    assert not claimed(SHOP).is_shared(SHOP, "other", site(N1), CLAIM_LIFETIME)
+    assert not claimed(SHOP, THIEF).is_shared(SHOP, N2.id, "other", site(N1), 1.0)
+    assert not claimed(SHOP).is_shared(SHOP, N2.id, "other", revoked, 1.0)
+    assert not claimed(SHOP).is_shared(SHOP, N2.id, "other", site(N1), CLAIM_LIFETIME)
 
 
 def test_a_restarted_hub_does_not_know_until_every_device_has_asked():
-    assert claimed(SHOP).is_shared(SHOP, "home", site(N1), 1.0) is None
-    assert claimed(SHOP).is_shared(SHOP, "home", site(N1), ADDRESS_CHECK_INTERVAL) is False
+    assert claimed(SHOP).is_shared(SHOP, N2.id, "home", site(N1), 1.0) is None
+    assert claimed(SHOP).is_shared(SHOP, N2.id, "home", site(N1), ADDRESS_CHECK_INTERVAL) is False
+
+
+def test_an_unapproved_device_cannot_lock_out_an_approved_one():
+    assert not claimed(SHOP).is_shared(SHOP, N2.id, "other", site(N1, n1=None), 1.0)
+    assert claimed(SHOP).is_shared(SHOP, N2.id, "other", site(N1, n1=None, n2=None), 1.0)

@@ -19,6 +19,7 @@ GOOD = Health(
         ({"problem": "no runc"}, True),
         ({"is_hub_proxy": False}, True),
         ({"replicas": {"web": False}}, True),
+        ({"is_locked": True, "problem": "no key", "replicas": {"web": False}}, False),
         ({"hub": ""}, False),
         ({"hub": "proxy"}, False),
         ({"neighbours": 0}, False),
