@@ -1,4 +1,4 @@
-"""Who unlocks a site that is encrypted with the defaults. The tests share a lab, and run in order."""
+"""Who unlocks a site with the default encryption. The tests share a lab, and run in order."""
 
 import shutil
 import subprocess
@@ -52,7 +52,8 @@ keys = identity.load(state / "keys.json", is_locked=True)
 (slot,) = (each for each in slot_store.load(state).slots if each.unlocker.name == "n2")
 requester = Requester(keys.device, keys.sign)
 address = (sys.argv[2], int(sys.argv[4]))
-print(bool(requester.unwrap(slot, asyncio.run(lan.ask_neighbour(address, requester.request(slot))))))
+reply = asyncio.run(lan.ask_neighbour(address, requester.request(slot)))
+print(bool(requester.unwrap(slot, reply)))
 """
 STOP_AFTER_WRITE = """
 import os, sys
@@ -143,7 +144,7 @@ def test_a_device_that_reaches_its_neighbours_through_the_broker_needs_an_operat
 
     wait(has_alert, "the alert names the new address", within=TIMEOUT, every=2)
     assert not site.has_key("n1")
-    site.lab.edgectl("node", "unlock", "n1", "--yes")
+    site.lab.edgectl("node", "unlock", "n1", "--address", ELSEWHERE)
     site.wait_for("n1", is_locked=False, has_hub=True, last_address=ELSEWHERE)
 
 

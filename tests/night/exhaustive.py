@@ -227,6 +227,17 @@ SECURITY_PARTS = {
             "node/uplink",
         ),
     ),
+    "unlocking": Part(
+        20,
+        "encrypted sites that boot, move, lose their hub or change its keys",
+        integration("unlocking unlocking_choices unlocking_routes unlocking_postgres"),
+        (
+            "edge/encryption",
+            "node/unlocking",
+            "node/uplink/hub_slot.py",
+            "hub/api/unlock_routes.py",
+        ),
+    ),
     "secrets": Part(
         5,
         "secret rotation under faults, removal, and values per site",
