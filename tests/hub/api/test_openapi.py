@@ -20,6 +20,7 @@ PUBLIC = {
     ("/v1/documents", "post"),
     ("/v1/challenge", "get"),
     ("/v1/sessions", "post"),
+    ("/v1/unlock", "post"),
     ("/v1/packages", "get"),
     ("/v1/packages/{name}", "get"),
     ("/metrics", "get"),  # takes an integration's token instead

@@ -26,6 +26,7 @@ EXPECTED = {
         "GET /v1/trust",
         "POST /v1/documents",
         "POST /v1/sessions",
+        "POST /v1/unlock",
     ],
     "operator": [
         "DELETE /v1/certificates/{name}",
