@@ -17,7 +17,7 @@ from node.encryption import disk_key, folders
 from node.settings import Settings
 from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Record
-from tests.support import encrypted_labs, lab_operators, labs
+from tests.support import lab_operators, labs
 from tests.support.encrypted_lab import (
     ASKING_TIME,
     ELSEWHERE,
@@ -28,6 +28,7 @@ from tests.support.encrypted_lab import (
     away_from_hub,
 )
 from tests.support.labs import wait
+lazy from tests.support import encrypted_labs
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 SITE = ("n1", "n2", "n3")
