@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
+from functools import cached_property
 from urllib.parse import urlsplit
 
 from msgspec.structs import replace
@@ -34,7 +35,10 @@ class UnlockRoutes:
         self._writer = writer
         self._guard = guard
         self._bodies = bodies
-        self._retired = retired_keys.load(writer.identity.folder)
+
+    @cached_property
+    def _retired(self) -> tuple[sealing.SigningKey, ...]:
+        return retired_keys.load(self._writer.identity.folder)
 
     @Route(
         "POST /v1/unlock",
