@@ -155,6 +155,7 @@ class UpdatePermitExchange(Struct, kw_only=True):
             can_move=inputs.site_config.find_movable_replica(slot) is not None,
             is_exempt=(is_outdated and (is_left_to_hub or lacks_port)) or self._is_exempt(place),
             is_broken=is_broken,
+            is_waiting=any(each.state == "waiting" for each in statuses),
             is_colocated=newest is not None and newest.together,
         )
 

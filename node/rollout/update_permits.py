@@ -73,6 +73,8 @@ class LocalReplica(Struct, frozen=True, kw_only=True):
     """Whether the replica may be unhealthy without blocking the updates of other replicas."""
     is_broken: bool = False
     """Whether the replica is a service that fails at the revision that it should run."""
+    is_waiting: bool = False
+    """Whether something keeps the replica from starting, such as the restore of its data."""
     is_colocated: bool = False
     """Whether its deployment sets ``together``."""
 
@@ -255,12 +257,15 @@ class UpdatePermits(Struct, kw_only=True):
             counted = []
             is_down = True
         rollout = inputs.rollouts.get(name)
+        begun = (each for each in counted if each in self._granted or each not in self._wants)
+        # Another workload may wait for what this very update repairs.
+        updating = [e for e in begun if not own[e].is_waiting or _is_same_workload(e, slot)]
         return BudgetInput(
             wants_update=slot is not None,
             replicas=len(own),
             fixed=sum(not each.can_move for each in own.values()),
             down=len(counted),
-            updating=sum(each in self._granted or each not in self._wants for each in counted),
+            updating=len(updating),
             is_down=is_down,
             others=others,
             limit=rollout.max_unavailable if rollout else disruption_budget.DEFAULT_MAX_UNAVAILABLE,
@@ -301,6 +306,10 @@ class UpdatePermits(Struct, kw_only=True):
             if replica and replica.deployment == name and is_free and replica.version != version:
                 return slot
         return None
+
+
+def _is_same_workload(slot: Slot, other: Slot | None) -> bool:
+    return other is not None and workload_of(slot) == workload_of(other)
 
 
 def _has_replicas(name: str, inputs: UpdatePermitInput) -> bool:
