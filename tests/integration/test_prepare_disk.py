@@ -245,14 +245,14 @@ def test_locked_starts_do_not_count_against_a_baking_revision(disk, settings):
     def start():
         manager = RolloutManager(device=open_device(settings), emit_event=print)
         manager.load()
-        return manager.bake.state
+        return manager.bake.state.watched["shop/web.1"].starts
 
     prepare_disk.prepare(settings, JOIN)
-    state = BakeState(watched={"shop/web": BakingRevision(version=2, has_begun=True)})
+    state = BakeState(watched={"shop/web.1": BakingRevision(version=2, has_begun=True)})
     open_device(settings).store.state.save(BAKE_FILE, state)
-    assert start() != state
+    assert start() == 1
     disk.reboot()
-    assert start() == state
+    assert start() == 0
 
 
 @pytest.mark.parametrize("is_locked", [False, True])
