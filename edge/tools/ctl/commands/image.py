@@ -12,6 +12,7 @@ import click
 import edge
 from edge import joinfile
 from edge.card.networkfile import FILE_BYTES_MAX
+from edge.encryption.labels import is_encrypted
 from edge.errors import ConfigError, EdgeError
 from edge.joinfile import JOIN_MAX, JoinFile
 from edge.manifest import parser
@@ -173,7 +174,8 @@ def describe_join_token_limits(settings: ConfigPartitionFiles) -> str:
     if (voucher := settings.join_token) is None:
         return "without a join file"
     until = tables.format_time(voucher.closes_at)
-    return f"for {pluralise(voucher.uses, 'device')} at {voucher.site} until {until}"
+    noun = "encrypted device" if is_encrypted(voucher.labels) else "device"
+    return f"for {pluralise(voucher.uses, noun)} at {voucher.site} until {until}"
 
 
 def read_optional_file(path: Path | None, at_most: int) -> str:

@@ -96,3 +96,12 @@ def test_a_misspelt_constraint_is_refused(site):
     Path("compose.yaml").write_text(COMPOSE + CONSTRAINT % "node.labels.tutti.encrypted != false")
     assert site.run("deploy compose.yaml --yes") != 0
     assert not site.ledger.deployments
+
+
+def test_a_revocation_says_when_the_secrets_of_an_encrypted_device_are_exposed(site):
+    encrypted_devices.add_approved(site, "e1")
+    set_password(site)
+    assert deploy(site, f"{DB}{REQUIREMENT}\n") == 0
+    assert site.run("node revoke e1 --yes") == 0
+    (advice,) = (each for each in site.err.splitlines() if "shop/password" in each)
+    assert "encrypted" in advice
