@@ -40,7 +40,7 @@ def site(tmp_path_factory) -> Iterator[EncryptedLab]:
         lab.edgectl("token", "create", "--site=shop", "--uses=2", "--encrypt", "--file=join.toml")
         for _ in ENCRYPTED:
             lab.lab("add", "--join", "join.toml")
-        lab.edgectl("secret", "set", "shop/password", given=MARKER)
+        lab.edgectl("secret", "set", "shop/password", "--from-file=-", given=MARKER)
         lab.edgectl("deploy", lab.manifest("shop", MANIFEST), "--yes")
         site = EncryptedLab(lab)
         (store(site, serving(site)) / DATA).write_text(MARKER)
