@@ -790,7 +790,9 @@ VERSIONS_PARTS = {
     "version-skew": Part(
         10,
         "upgrade loops, outdated devices, and installation with pip",
-        integration("upgrade_loop outdated_devices install pip system_certificates"),
+        integration(
+            "upgrade_loop outdated_devices install encrypted_install pip system_certificates"
+        ),
         ("edge/documents", "edge/model", "edge/api", "edge/install", "node/device", "hub/store"),
     ),
     "compatibility": Part(
