@@ -48,6 +48,7 @@ def disk(root: Root, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     subprocess.run(("mke2fs", "-q", "-t", "ext4", image, "200M"), check=True)
     device = subprocess.check_output(("losetup", "--find", "--show", image), text=True).strip()
     try:
+        root.run("umount", STORE, "/var/lib/tutti/labs")
         root.run("mount", device, "/var/lib")
         yield device
     finally:
