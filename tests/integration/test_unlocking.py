@@ -17,7 +17,7 @@ from node.encryption import disk_key, folders
 from node.settings import Settings
 from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Record
-from tests.support import lab_operators, labs
+from tests.support import lab_operators, labs, raw_disks
 from tests.support.encrypted_lab import (
     ASKING_TIME,
     ELSEWHERE,
@@ -28,7 +28,6 @@ from tests.support.encrypted_lab import (
     away_from_hub,
 )
 from tests.support.labs import wait
-lazy from tests.support import encrypted_labs
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 SITE = ("n1", "n2", "n3")
@@ -118,13 +117,13 @@ def test_a_neighbour_does_not_answer_through_a_router(site):
 
 
 def test_a_stolen_site_stays_locked_and_serves_again_at_its_own_address(site):
-    keys = {disk_key.read(encrypted_labs.settings_of(site.lab, each)) for each in SITE}
+    keys = {disk_key.read(raw_disks.settings_of(site.lab, each)) for each in SITE}
     site.move(THIEF, *SITE)
     site.power_cycle(*SITE)
     site.assert_stay_locked(*SITE, hub_problem=Reason.OTHER_ADDRESS)
     for device in SITE:
         site.wait_for(device, address=THIEF, last_address=SHOP)
-        assert not encrypted_labs.find_on_raw_disk(site.lab, device, {MARKER, *keys})
+        assert not raw_disks.find_on_raw_disk(site.lab, device, {MARKER, *keys})
 
     site.move(SHOP, *SITE)
     site.power_cycle(*SITE)

@@ -86,12 +86,12 @@ class EncryptedLab:
         return disk_key.is_unlocked(settings)
 
     def wait_for(self, device: str, **expected: object) -> None:
-        """Wait until a device reports these fields; False and "" stand for an absent one."""
+        """Wait until a device reports these fields; False stands for an absent one."""
 
         def has_arrived() -> bool:
             current = self.status(device)
             return bool(current) and all(
-                current.get(k, type(v)()) == v for k, v in expected.items()
+                (current.get(k) or False) == v for k, v in expected.items()
             )
 
         try:
