@@ -25,7 +25,10 @@ TEXT_OR_INTEGER: Schema = {"type": ["string", "integer"]}
 SCALAR: Schema = {"type": ["string", "number", "boolean"]}
 NAME: Schema = {**TEXT, "pattern": f"^{names.NAME.pattern}$"}
 SIZE: Schema = {**TEXT_OR_INTEGER, "pattern": r"^[0-9]+(\.[0-9]+)? ?[KMG]i?B$"}
-DURATION: Schema = {"type": ["string", "number"], "pattern": r"^[0-9]+(\.[0-9]+)? ?(ms|s|m|h|d)$"}
+DURATION: Schema = {
+    "type": ["string", "number"],
+    "pattern": r"^([0-9]+(\.[0-9]+)? ?(ms|s|m|h|d|w))+$",
+}
 PLACEHOLDER_PATTERN = r"@\{[^{}]+\}"
 PORT: Schema = {**TEXT_OR_INTEGER, "minimum": 1, "maximum": converters.PORT_MAX}
 PUBLISHED_PORT: Schema = {**PORT, "pattern": r"^(.+:)?[0-9]{1,5}(-[0-9]{1,5})?(/(tcp|udp))?$"}

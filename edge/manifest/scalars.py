@@ -6,14 +6,12 @@ message that starts with "cannot" and says what to write instead. Nothing is coe
 """
 
 import math
-import re
 from collections.abc import Callable, Sequence
-from decimal import Decimal
 from typing import TypeGuard
 lazy import json
 
 from edge.util.text_utils import closest_match
-from edge.util.units import DURATION_PATTERN, MILLISECONDS_BY_UNIT, try_parse_size
+from edge.util.units import parse_seconds, try_parse_size
 
 MAX_QUOTED_CHARS = 60  # keeps an error message on one line
 MAX_SHORT_TEXT_CHARS = 256  # `edge.names.Short`
@@ -21,7 +19,6 @@ MAX_TEXT_CHARS = 4096  # `edge.names.Text`
 MAX_SAFE_INT = 2**53 - 1  # the largest integer that every JSON parser can hold
 
 # Digits are bounded: int() of a very long number is slow, and Python rejects it.
-_DURATION = re.compile(DURATION_PATTERN)
 
 
 def is_integer(value: object) -> TypeGuard[int]:
@@ -141,10 +138,10 @@ def _duration(value: object) -> float:
     advice = 'write a duration such as "2s" (ms s m h d), or seconds as a number'
     if not isinstance(value, str):
         return _number(value, advice)
-    match = _DURATION.fullmatch(value)
-    if match is None:
-        raise invalid_value_error(value, advice)
-    return float(Decimal(match[1]) * MILLISECONDS_BY_UNIT[match[2]] / 1000)
+    try:
+        return parse_seconds(value)
+    except ValueError:
+        raise invalid_value_error(value, advice) from None
 
 
 def _number(value: object, advice: str) -> float:

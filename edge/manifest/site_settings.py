@@ -11,6 +11,7 @@ in the template with one site's values.
 """
 
 import dataclasses
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
@@ -27,6 +28,7 @@ from edge.manifest.fields import TomlTable, convert_or_raise_at, format_path
 from edge.manifest.line_numbers import KeyPath
 from edge.manifest.values import PLACEHOLDERS_MAX, key_problem
 from edge.model import ValueTable, Workload, substitution
+from edge.util import units
 
 LIMIT_KEYS = ("above", "below")
 SCHEDULE_PATHS: tuple[KeyPath, ...] = (
@@ -38,6 +40,8 @@ WINDOW_PATHS: tuple[KeyPath, ...] = tuple(
     ("rollout", "window", key) for key in ("opens", "lasts", "zone", "spread")
 )
 CRON_KEYS = frozenset({"opens", "at"})
+DURATION_KEYS = frozenset({"lasts", "spread"})
+ONE_UNIT = re.compile(r"[0-9. ]+(ms|s|m|h|d)")
 STAND_INS: Mapping[str, object] = frozendict(
     above=metrics.MAX_LIMIT,
     below=-metrics.MAX_LIMIT,
@@ -148,7 +152,7 @@ def _check_sites(
         keys = ", ".join(sorted({f"`{path[0]}`" for path in templates}))
         problem = f"cannot use {len(used)} different placeholders in {keys}"
         raise table.place.error(f"{problem}: the limit is {PLACEHOLDERS_MAX}; combine some")
-    _check_numeric_cron(_fill_in(table, templates, substitution.site_texts(used, "")), templates)
+    _check_device_syntax(_fill_in(table, templates, substitution.site_texts(used, "")), templates)
     # A pattern stands for the sites that it matches.
     for site in sorted({site for each in used.values() for site in each.site_overrides}):
         _check_site(table, templates, used, site, read)
@@ -222,7 +226,7 @@ def _check_site(
     filled = _fill_in(table, templates, substitution.site_texts(values, site))
     try:
         read(filled)
-        _check_numeric_cron(filled, templates)
+        _check_device_syntax(filled, templates)
     except ManifestError as error:
         failed = (
             e for p, e in templates.items() if format_path(table.place.at(*p).path) == error.path
@@ -234,12 +238,18 @@ def _check_site(
         raise place.error(f"cannot use this for {error.path}: {error.problem}") from error
 
 
-def _check_numeric_cron(filled: TomlTable, templates: Templates) -> None:
-    """Raise `ManifestError` if a cron expression with placeholders is not numeric once filled in.
+def _check_device_syntax(filled: TomlTable, templates: Templates) -> None:
+    """Raise `ManifestError` if a device may be unable to read a setting that it fills in itself.
 
-    Devices fill in these expressions themselves, and cannot read names such as ``mon-fri``.
-    ``filled`` is the table with the placeholders replaced.
+    Devices cannot read cron names such as ``mon-fri``. Release 0.6.0 also cannot read durations
+    such as ``1h30m`` or ``1w``. ``filled`` is the table with the placeholders replaced.
     """
+    for path in (each for each in templates if each[-1] in DURATION_KEYS):
+        text = reduce(getitem, path, cast("Any", filled.content))
+        if re.fullmatch(units.DURATION_PATTERN, text) and not ONE_UNIT.fullmatch(text):
+            exact = units.format_exact_duration(units.parse_seconds(text))
+            advice = f"with placeholders, write it as {exact!r}"
+            raise filled.place.at(*path).error(f"cannot use {text!r}: {advice}")
     for path in (each for each in templates if each[-1] in CRON_KEYS):
         text = reduce(getitem, path, cast("Any", filled.content))
         place = filled.place.at(*path)

@@ -19,16 +19,27 @@ DAY = 86_400.0
 SIZE_UNITS = ((GIB, "GiB"), (MIB, "MiB"), (KIB, "KiB"))
 TIME_UNITS = ((3600, "h"), (60, "m"), (1, "s"))
 DECIMAL_DISPLAY_THRESHOLD = 10  # larger numbers are shown without a decimal
-DURATION_PATTERN = r"([0-9]{1,15}(?:\.[0-9]{1,9})?) ?(ms|s|m|h|d)"
-MILLISECONDS_BY_UNIT = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+DURATION_PART = r"([0-9]{1,15})(?:\.([0-9]{1,9}))? ?(ms|s|m|h|d|w)"
+DURATION_PATTERN = f"(?:{DURATION_PART}){{1,6}}"
+MILLISECONDS_BY_UNIT = {
+    "ms": 1,
+    "s": 1000,
+    "m": 60_000,
+    "h": 3_600_000,
+    "d": 86_400_000,
+    "w": 604_800_000,
+}
 
 
 def parse_seconds(text: str) -> float:
-    """Return a duration such as ``90m`` in seconds; raise `ValueError` for any other text."""
-    match = re.fullmatch(DURATION_PATTERN, text)
-    if match is None:
+    """Return a duration such as ``90m`` or ``1h30m`` in seconds, or raise `ValueError`."""
+    if not re.fullmatch(DURATION_PATTERN, text):
         raise ValueError(f"cannot read {text!r} as a duration")
-    return float(match[1]) * MILLISECONDS_BY_UNIT[match[2]] / 1000
+    picoseconds = sum(  # whole numbers keep the sum exact
+        int(whole + decimals.ljust(9, "0")) * MILLISECONDS_BY_UNIT[unit]
+        for whole, decimals, unit in re.findall(DURATION_PART, text)
+    )
+    return picoseconds / 1_000_000_000_000
 
 
 def try_parse_size(text: str) -> int | None:

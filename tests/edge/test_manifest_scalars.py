@@ -56,8 +56,12 @@ def test_parses_a_duration(text: object, seconds: float) -> None:
     assert DURATION(text) == seconds
 
 
+def test_adds_the_parts_of_a_duration() -> None:
+    assert DURATION("1m30.1s5ms") == 90.105
+
+
 @pytest.mark.parametrize(
-    "value", ["2", "2 days", "1h30m", "s", True, float("nan"), float("inf"), 10**400]
+    "value", ["2", "2 days", "1h30", "s", True, float("nan"), float("inf"), 10**400]
 )
 def test_rejects_an_invalid_duration(value: object) -> None:
     """NaN compares false with every limit, so it needs its own check."""

@@ -71,6 +71,7 @@ def test_exported_manifest_has_the_same_settings() -> None:
         ('"12000.5"', '"-1"', "values.site.hotel"),
         ('"6"', '"25"', "values.site.hotel.from"),
         ('"90m"', '"90"', "values.site.hotel.for"),
+        ('"90m"', '"1h30m"', "values.site.hotel.for"),  # 0.6.0 cannot read it
         ("Europe/Berlin", "Europe/Bonn", "values.site.hotel.zone"),
         ('limit = "5000"', "", "workload.meter.alerts.overload.above"),
         ('limit = "5000"', 'limit = "much"', "workload.meter.alerts.overload.above"),

@@ -16,13 +16,13 @@ lazy from msgspec.structs import replace
 
 from edge.tools.ctl.output import terminal
 from edge.util import debug_log, text_utils
+from edge.util.units import DURATION_PATTERN, parse_seconds
 lazy from edge import names
 lazy from edge.tools.ctl import complete
 lazy from edge.tools.ctl.compose.selection import ComposeOptions
 lazy from edge.tools.ctl.output import tables
 
-DURATION_PATTERN = r"(\d{1,9}(?:\.\d{1,6})?)(ms|s|m|h|d|w)"
-SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
+DURATION_MAX = 1e12  # seconds
 OUTPUT_FORMATS = TABLE, WIDE, JSON, YAML = "table", "wide", "json", "yaml"
 GLOBAL_OPTIONS = frozenset({"-o", "--output", "--context", "--log-level"})
 
@@ -93,10 +93,10 @@ class DurationParam(click.ParamType[float]):
         """Return seconds, or fail with a usage error."""
         if isinstance(value, int | float):
             return float(value)
-        match = re.fullmatch(DURATION_PATTERN, str(value))
-        if match is None:
-            self.fail(f"{value!r} is not a duration; use 90s, 15m, 24h or 365d", param, ctx)
-        seconds = float(match[1]) * SECONDS_PER_UNIT[match[2]]
+        text = str(value)
+        seconds = parse_seconds(text) if re.fullmatch(DURATION_PATTERN, text) else None
+        if seconds is None or seconds > DURATION_MAX:
+            self.fail(f"{value!r} is not a duration; use 90s, 15m, 1h30m or 365d", param, ctx)
         if self._is_lifetime and not seconds:
             self.fail(f"{value!r} must be more than zero, such as 24h", param, ctx)
         return seconds

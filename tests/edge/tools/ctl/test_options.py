@@ -62,7 +62,8 @@ def test_defaults_to_a_table_and_the_current_context():
 
 
 @pytest.mark.parametrize(
-    ("text", "seconds"), [("90s", 90.0), ("15m", 900.0), ("24h", 86400.0), ("365d", 31536000.0)]
+    ("text", "seconds"),
+    [("90s", 90.0), ("15m", 900.0), ("16h45m", 60300.0), ("24h", 86400.0), ("365d", 31536000.0)],
 )
 def test_converts_a_duration_to_seconds(text, seconds):
     assert DURATION_PARAM.convert(text, None, None) == seconds
