@@ -17,8 +17,18 @@ from edge.tools.sim.simulation import Simulation, simulation_with_files
 from hub.fleet.devices import ReceivedReport
 from tests.sim.combined import diagnosis, edgectl
 from tests.sim.combined.facts import Facts
-from tests.sim.commands import ROLLOUT, SERVICE, deploy, last_output, run, write
+from tests.sim.commands import (
+    AVAILABLE,
+    REPLICATED,
+    ROLLOUT,
+    SERVICE,
+    deploy,
+    last_output,
+    run,
+    write,
+)
 from tests.sim.sites import output_of
+from tests.sim.test_opening_hours import Pager
 
 pytestmark = pytest.mark.long
 PER_SITE = SERVICE | {"every": "site"}
@@ -299,3 +309,43 @@ def test_changed_value_reaches_an_offline_device(world, tmp_path, route) -> None
         world.nodes["n1"].import_bundle(world.operator.export_bundle("a", tmp_path))
     assert modes(world.run_for(180)) == ["new", "new", "old"]
     assert records_on(world, "n2") == {"a": 2}
+
+
+@sites(a=2, b=1)
+def test_values_follow_a_group_to_its_standby(world) -> None:
+    assert import_values(world, a="old", b="old") == ExitCode.OK
+    workloads = {"web": WEB | AVAILABLE, "db": REPLICATED | PER_SITE | AVAILABLE}
+    assert deploy(world, workloads, together=True) == ExitCode.OK, last_output(world)
+    assert run(world, "site set a mode=new") == ExitCode.OK, last_output(world)
+    assert modes(world) == ["new", "old"]
+    assert start_count(world, "shop/db~a") == 1
+    (first,) = (each for each in world.container_runs if each.slot == "shop/db~a")
+    world.run_for(30).nodes[first.node].cut_power()
+    assert modes(world.run_for(120)) == ["new", "old"]
+    assert [start_count(world, each) for each in ("shop/db~a", "shop/web~a")] == [2, 3]
+
+
+@sites(a=3)
+@pytest.mark.timeout(600)
+def test_bad_value_stops_at_one_standby_of_a_leader(world) -> None:
+    assert run(world, "site set a mode=old") == ExitCode.OK
+    web = WEB | {"every": "*", "leader": True, "volumes": ["data:/data"]}
+    assert deploy(world, {"web": web}) == ExitCode.OK, last_output(world)
+    assert run(world, "site set a mode=new") == ExitCode.OK, last_output(world)
+    assert modes(world) == ["new"] * 3
+    before = len(world.container_runs)
+    assert run(world, "site set a mode=crash") == ExitCode.ROLLOUT_FAILED, last_output(world)
+    assert sorted(modes(world.run_for(60))) == ["crash", "new", "new"]
+    assert len({each.slot for each in world.container_runs[before:]}) == 1
+
+
+@sites(a=1, b=1)
+def test_missing_value_raises_an_alert_until_it_is_set(world) -> None:
+    assert run(world, "site set a mode=one") == ExitCode.OK
+    assert deploy(world, {"web": WEB}, "--allow-unplaced") == ExitCode.OK
+    pager = Pager(world)
+    pager.wait(7)
+    assert pager.alerts.firing
+    assert run(world, "site set b mode=two") == ExitCode.OK
+    pager.wait(7)
+    assert not pager.alerts.firing
