@@ -98,6 +98,7 @@ class SwitchRow(Struct, frozen=True, kw_only=True):
         ),
     ]
     reason: Annotated[str, doc("what the site waits for, as a phrase that follows its name")] = ""
+    is_closed: Annotated[bool, doc("whether it waits only for a closed site to open")] = False
 
 
 class Status(Struct, frozen=True, kw_only=True):
@@ -168,6 +169,7 @@ class UnitRow(Struct, frozen=True, kw_only=True, gc=False):
         bool, doc("whether its device may be offline only because the hub or broker just restarted")
     ] = False
     closed_until: Annotated[str, doc("when its site opens, for people; empty if not closed")] = ""
+    may_fail_over: Annotated[bool, doc("whether a neighbour may take over from its device")] = False
 
 
 class ControlRow(Struct, frozen=True, kw_only=True):

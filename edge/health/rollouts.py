@@ -63,6 +63,9 @@ def check_switches(rows: FleetRows) -> Iterator[Problem]:
             if remedy is None:
                 advice = f"edgectl rollout status {name}"
                 yield Problem(Kind.SWITCH_PENDING, subject, "notice", summary, advice)
+            elif row.is_closed:  # see `closed_sites`; the closed site may be another one
+                kind = Kind.SWITCH_BLOCKED if row.code == switches.BLOCKED else Kind.SWITCH_WAITING
+                yield Problem(kind, subject, "uncertain", summary, f"edgectl rollout status {name}")
             elif row.code == switches.BLOCKED:
                 yield Problem(Kind.SWITCH_BLOCKED, subject, "error", summary, remedy)
             else:

@@ -80,7 +80,8 @@ def describe_switches(rows: Iterable[SwitchRow]) -> list[str]:
     waits = [each for each in rows if each.code != switches.TURN]
     by_reason = names_by_reason((each.site, each.reason) for each in waits)
     lines = (f"site {join_truncated(sites)} {reason}" for reason, sites in by_reason.items())
-    remedies = (switch_remedy(code, waits) for code in sorted({each.code for each in waits}))
+    codes = sorted({each.code for each in waits if not each.is_closed})
+    remedies = (switch_remedy(code, waits) for code in codes)
     return [*islice(lines, MAX_SITES_IN_DETAIL), *dict.fromkeys(filter(None, remedies))]
 
 

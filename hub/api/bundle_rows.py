@@ -8,7 +8,7 @@ from edge.documents import Assignment, Operator, Report, kinds
 from edge.names import NodeName
 from edge.trust import Accepted, Refused, Verdict, authority
 from edge.util.text_utils import join_truncated
-from hub.api.switch_rows import switch_rows
+from hub.api.switch_rows import list_waits
 from hub.broker import messages, site_messages
 from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus
@@ -52,7 +52,7 @@ def switch_problem(site: str, members: Sequence[DeviceStatus], decided: Scheduli
     switches = decided.switches
     statuses = {each.name: each for each in members}
     for name in sorted(name for name, at in (*switches.waits, *switches.listed) if at == site):
-        if any(each.site == site for each in switch_rows(switches, statuses, name)):
+        if any(waiting == site for waiting, _, _ in list_waits(switches, statuses, name)):
             remedy = "connect the site's devices to the hub until it has switched"
             if (name, site) in switches.waits or (name, site) in switches.begun:
                 remedy += f", or take the edit back with `edgectl rollout undo {name}`"

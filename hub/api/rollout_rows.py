@@ -13,7 +13,8 @@ from msgspec import Struct, structs
 from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, sealed_log_row
 from edge.documents import Deployment, schemas
 from edge.model.conditions import UNVERIFIED_HARDWARE, UNVERIFIED_STOPPED
-from edge.names import NodeName, Slot
+from edge.names import NodeName, Slot, workload_of
+from edge.placement import data_moves
 from edge.rollout.shapes import Rollout, Wave
 from edge.status.rollout_status import ROLLED_BACK_PHASES, describe_closed_wait
 from hub.api import closed_rows
@@ -131,8 +132,8 @@ def _rollout_row(
         awaits_only_sites=step.memory.awaits_only_sites,
         began_healthy=step.memory.began_healthy,
         stranded=snapshot.stranded.get(name, ()) if progress else (),
-        units=tuple(_replica_row(each, step, snapshot.fleet) for each in replicas),
-        switches=switch_rows(snapshot.fleet.switches, snapshot.fleet.statuses, name),
+        units=tuple(_replica_row(newest, each, step, snapshot.fleet) for each in replicas),
+        switches=switch_rows(snapshot.fleet, name),
     )
     return structs.replace(row, reason=describe_closed_wait(row) or row.reason)
 
@@ -234,7 +235,22 @@ def _all_at_once_step(
     )
 
 
-def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> UnitRow:
+def _may_fail_over(newest: Deployment, unit: RolloutReplica, fleet: FleetView) -> bool:
+    """Return whether a neighbour has seen a replica's device fail, and may take the replica."""
+    node = NodeName(unit.node)
+    link = fleet.connectivity.get(node)
+    if link is None or link.state != "dead" or link.closure or "@" in unit.slot:
+        return False
+    workload = newest.workloads_by_name.get(workload_of(unit.slot))
+    if workload is None or workload.failover == "none":
+        return False
+    report = fleet.statuses[node].report
+    return not data_moves.waits_for_device(newest, unit.slot, report.volumes if report else None)
+
+
+def _replica_row(
+    newest: Deployment, unit: RolloutReplica, step: RolloutStep, fleet: FleetView
+) -> UnitRow:
     device = fleet.statuses.get(NodeName(unit.node))
     delay = step.delays.get(unit.slot) if unit.online else None
     is_online = unit.online or unit.awaits_site
@@ -260,4 +276,5 @@ def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> U
         log=sealed_log_row(unit.log),
         reconnecting=device is not None and device.is_reconnecting,
         closed_until=closed_rows.closed_until(fleet, unit.node),
+        may_fail_over=_may_fail_over(newest, unit, fleet),
     )

@@ -1,33 +1,57 @@
 """Lists the sites that wait for a layout switch, or are in the middle of one."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from edge.api.deployments import SwitchRow
-from edge.model.switches import BLOCKED, NEEDED, SWITCHING, TURN, Switch
+from edge.model.switches import BLOCKED, DEVICE_WAITS, NEEDED, SWITCHING, TURN, Switch
 from edge.names import NodeName
 from edge.util.text_utils import join_truncated
+from hub.api.closed_rows import closed_until
 from hub.fleet.devices import DeviceStatus
 from hub.placement.moves import SiteKey
 from hub.placement.site_revisions import has_finished, has_stopped, is_blocked
 from hub.placement.switch_gate import SiteWait, describe_silent
 from hub.placement.switches import Switches
+from hub.store.state import FleetView
 
 SITE_OFFLINE = SiteWait(NEEDED, "waits until its devices are back")
 
 
-def switch_rows(
-    switches: Switches, statuses: Mapping[NodeName, DeviceStatus], name: str
-) -> tuple[SwitchRow, ...]:
+def switch_rows(view: FleetView, name: str) -> tuple[SwitchRow, ...]:
     """Return the sites that do not have the layout of a deployment's scheduled revision yet."""
+    return tuple(
+        _switch_row(view, site, wait, devices)
+        for site, wait, devices in list_waits(view.switches, view.statuses, name)
+    )
+
+
+def list_waits(
+    switches: Switches, statuses: Mapping[NodeName, DeviceStatus], name: str
+) -> Iterator[tuple[str, SiteWait, Sequence[DeviceStatus]]]:
+    """Yield each waiting site, its wait, and the devices of the site that causes the wait."""
     sites = sorted({site for other, site in (*switches.waits, *switches.listed) if other == name})
     if not sites:
-        return ()
+        return
     members: dict[str, list[DeviceStatus]] = {}
     for device in statuses.values():
         if device.is_approved and not device.is_revoked and device.latest:
             members.setdefault(device.site, []).append(device)
-    waits = ((site, _find_wait(switches, (name, site), members.get(site, ()))) for site in sites)
-    return tuple(SwitchRow(site=site, code=e.code, reason=e.reason) for site, e in waits if e)
+    for site in sites:
+        if wait := _find_wait(switches, (name, site), members.get(site, ())):
+            yield site, wait, members.get(wait.other_site or site, ())
+
+
+def _switch_row(
+    view: FleetView, site: str, wait: SiteWait, devices: Sequence[DeviceStatus]
+) -> SwitchRow:
+    """Return a site's row, which names the opening if all awaited ``devices`` are closed."""
+    openings = {closed_until(view, each.name) for each in devices if not each.is_working}
+    if wait.code not in {*DEVICE_WAITS, BLOCKED} or not openings or "" in openings:
+        return SwitchRow(site=site, code=wait.code, reason=wait.reason)
+    closed = SiteWait(wait.code, f"is closed until {max(openings)}")
+    if wait.other_site:
+        closed = closed.shared_from(wait.other_site)
+    return SwitchRow(site=site, code=wait.code, reason=closed.reason, is_closed=True)
 
 
 def _find_wait(

@@ -41,11 +41,17 @@ class SiteWait(Struct, frozen=True, order=True):
     code: str
     """A constant of `edge.model.switches`, or one of `conditions.DELAY_HOLDS`."""
     reason: str
+    other_site: str = ""
+    """The site that causes the wait, if this one only switches together with it."""
 
     @property
     def needs_operator(self) -> bool:
         """Return whether a device must be repaired, revoked or upgraded, or a hold must end."""
         return self.code in {HELD, NEEDED, OFFLINE, OUTDATED}
+
+    def shared_from(self, site: str) -> SiteWait:
+        """Return the wait of the sites that switch together with ``site``, which has this one."""
+        return SiteWait(self.code, f"switches together with site {site}, which {self.reason}", site)
 
 
 WAITS_FOR_TURN = SiteWait(TURN, "waits for its turn in the rollout")
@@ -109,7 +115,7 @@ def find_waits(inputs: GateInput) -> dict[SiteKey, SiteWait]:
         if not own:
             continue
         site, wait = min(own, key=lambda each: (not each[1].needs_operator, each))
-        shared = SiteWait(wait.code, f"switches together with site {site}, which {wait.reason}")
+        shared = wait.shared_from(site)
         waits = {key: shared for key in joint if key[0] == name} | waits
     return waits
 

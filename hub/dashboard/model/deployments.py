@@ -83,7 +83,7 @@ def _summarise(
     badges = count_badges(each.badge for each in replicas)
     running_state, affected = _running_state(newest, replicas)
     badge, state = _rollout_state(newest, rollout, running_state)
-    if badge == "ok" and switch_rows(snapshot.fleet.switches, snapshot.fleet.statuses, newest.name):
+    if badge == "ok" and switch_rows(snapshot.fleet, newest.name):
         badge, state = "busy", "updating"
     failover_modes = (
         "leader election" if each.leader else FAILOVER_LABELS[each.failover]

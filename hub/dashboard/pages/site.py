@@ -138,7 +138,10 @@ def _title(
         return f"{name} is awaiting approval."
     dead = [each.short_name for each in devices if each.state == "dead"]
     if dead:
-        return f"{name} is running without {join_truncated(dead)}."
+        badges = {each.badge for each in replicas if each.row.state != "done"}  # jobs serve nobody
+        is_down = "down" in badges and "ok" not in badges
+        state = "is down after losing" if is_down else "is running without"
+        return f"{name} {state} {join_truncated(dead)}."
     if down := sum(each.badge == "down" for each in replicas):
         return f"{name}: {pluralise(down, 'replica')} down."
     title = f"{name} is {'closed' if all(e.state == 'closed' for e in devices) else 'up'}."

@@ -149,6 +149,9 @@ def _require_no_stalled_switch(
     for wait in status.switches if status else ():
         if wait.site in sites and wait.code in DEVICE_WAITS:
             why = f"that needs a new revision, but the layout switch of site {wait.site}"
+            if wait.is_closed:
+                why = f"that needs a new revision, but site {wait.site}"
+                advice = "repeat this command after the opening"
             raise CommandExit(ExitCode.FAILURE, f"{problem}: {why} {wait.reason}; {advice}")
 
 

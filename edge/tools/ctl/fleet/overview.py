@@ -372,7 +372,8 @@ def _describe_cause(rows: FleetRows, problems: Sequence[Problem]) -> str:
     if problem is None:
         sites = sorted({site for each in problems for site in each.sites})
         return f"no contact with site {join_truncated(sites)}"
-    for row in problem.replicas:
+    affected = (row for each in problems if each.sites == problem.sites for row in each.replicas)
+    for row in sorted(affected, key=lambda each: each.job is not None):  # services first
         if delay := failover_delay(rows, row):
             due = f"a failover is due within about {format_duration(delay)} of its loss"
             return f"{row.replica} was on {row.node}; {due}; {row.reason}"

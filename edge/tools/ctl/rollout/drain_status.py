@@ -235,6 +235,8 @@ def format_replicas(rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
 def format_replica(row: ReplicaRow) -> str:
     """Return a replica's name within its deployment, its device and its state."""
     place = f" on {row.node}" if row.node else ""
+    if conditions.is_stopped(row) and row.healthy:  # which only means that nothing is wrong
+        return f"{row.replica}{place}: stopped"
     state = "healthy" if row.healthy else row.state
     is_behind = row.revision and row.wanted and row.revision != row.wanted
     revision = f" at revision {row.revision}" if is_behind else ""

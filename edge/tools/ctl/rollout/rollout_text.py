@@ -159,6 +159,8 @@ def offline_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
         return ()
     if any(each.reconnecting for each in rollout.units if each.wave <= rollout.wave):
         return ("devices are still reconnecting to the hub; waiting for their reports",)
+    if lost := join_truncated(sorted({each.node for each in pending if each.may_fail_over})):
+        return (f"waiting for the failover from {lost}; `edgectl status` shows its progress",)
     step = f"`edgectl rollout promote {rollout.name}` continues without them"
     state = "closed" if all(each.closed_until for each in pending) else "offline"
     return (f"all devices that could health-check the revision are {state}: {step}",)

@@ -180,22 +180,19 @@ class Update(RevisionStep, kw_only=True):
     def may_have_done_harm(self, *, has_timed_out: bool) -> bool:
         """Return whether the failed revision has run, and so may have changed data.
 
-        After a mere timeout, one of its replicas must also be down. A job that is still running
-        does not count as down.
+        After a mere timeout, one of its replicas must also have failed. One that is still
+        starting, or a job that is still running, has not.
         """
         view = self.view
         if view is None:
             return False
         if view.phase in rollout_status.ROLLBACK_PHASES:
             return True
-        jobs = {each.name for each in self.deployment.workloads if each.run}
         updated = (each for each in view.units if each.online and each.version == view.version)
-        is_down = any(each.bad for each in view.units) or any(
-            each.state in conditions.FAILING_STATES or workload_of(each.slot) not in jobs
-            for each in updated
-            if each.state in rollout_text.STARTED_STATES and not each.healthy
+        has_failed = any(each.bad for each in view.units) or any(
+            each.state in conditions.FAILING_STATES and not each.healthy for each in updated
         )
-        return bool(self._started) and (is_down or not has_timed_out)
+        return bool(self._started) and (has_failed or not has_timed_out)
 
     @property
     def awaits_opening(self) -> bool:

@@ -86,3 +86,10 @@ def test_a_dashboard_link_shows_no_record() -> None:
     for_operators = replace(for_guests, shows_values=True)
     assert "555-0100" in render_page("/sites/store-1", "", for_operators, shops.now).page
     assert "555-0100" not in render_page("/sites/store-1", "", for_guests, shops.now).page
+
+
+def test_site_without_a_healthy_replica_is_not_called_running() -> None:
+    shops = corner_shops.healthy_fleet(1)
+    for each in ("depot-camera-1", "depot-spare-1"):
+        shops.silence(each, at("14:02:07"), "dead")
+    assert page(shops, "depot").title.startswith("depot is down")

@@ -51,7 +51,8 @@ def _describe(inputs: ImpactInput, workload: Workload, hosts: Sequence[NodeView]
     names = join_truncated(sorted(data_moves.backed_up_volumes(inputs.after, workload)))
     if backup := workload.backup:
         kept = f"for {revision_diff.format_retention(backup.keep)}" if backup.keep else "for ever"
-        schedule = f'"{backup.at}" {backup.zone}'
+        zone = "in each site's time zone" if backup.templates else backup.zone
+        schedule = f'"{backup.at}" {zone}'
         yield f"backs up {names} to {backup.repository} at {schedule}, and keeps backups {kept}"
         command = f"edgectl secret export {inputs.after.name}/{backup.password_secret} FOLDER"
         yield f"no backup can be read without its password; save that with `{command}`"

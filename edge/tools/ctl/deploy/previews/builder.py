@@ -233,6 +233,7 @@ def _impact_input(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         older_workloads=device_rows.running_workloads(rows.replicas, planned.older),
         unavailable=device_rows.unavailable_devices(rows.nodes),
         reconnecting=frozenset(row.name for row in rows.nodes if row.reconnecting),
+        closed=frozenset(row.name for row in rows.nodes if row.state == "closed"),
         free_disk=device_rows.free_disk_space(rows.nodes),
         missing_secrets=frozenset(planned.secret_changes.missing),
         image_volumes=_image_volumes(fleet, request, planned.deployment),

@@ -94,6 +94,8 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
     """The devices that are offline, or that their neighbours report as down."""
     reconnecting: frozenset[str] = frozenset()
     """Those of `unavailable` that the hub may just not have seen since its restart."""
+    closed: frozenset[str] = frozenset()
+    """Those of `unavailable` that are switched off until their site opens."""
     free_disk: Mapping[NodeName, int] = field(default_factory=dict)
     """Free bytes in the image store, for the devices that report it."""
     missing_secrets: frozenset[str] = frozenset()

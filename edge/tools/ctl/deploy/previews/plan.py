@@ -61,6 +61,8 @@ class SiteSwitch(msgspec.Struct, frozen=True, kw_only=True):
     """Whether all sites switch together."""
     offline: tuple[str, ...] = ()
     """The offline or sick devices that the site will wait for."""
+    is_closed: bool = False
+    """Whether all those devices are only switched off until the site opens."""
     blocked: tuple[str, ...] = ()
     """The new workloads that cannot start without those devices."""
     skips_gate: bool = False

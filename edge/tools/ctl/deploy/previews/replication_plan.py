@@ -76,7 +76,8 @@ def add_replication(
         primaries = [inputs.nodes[NodeName(name)] for name in hosts]
         members: dict[str, list[NodeView]] = {}
         for _, node in sorted(inputs.nodes.items()):
-            expected = replace(node, reporting=True) if node.name in inputs.reconnecting else node
+            is_expected = node.name in inputs.reconnecting or node.name in inputs.closed
+            expected = replace(node, reporting=True) if is_expected else node
             members.setdefault(node.site, []).append(expected)
         sites = [
             _devices_by_reason(deployment, workload, each, members[each.site], approved)

@@ -79,6 +79,7 @@ def _site_switch(
         stops=tuple(sorted({row.name for row in change.stopping})),
         starts=tuple(sorted({row.name for row in change.starting})),
         offline=() if change.is_one_sided else tuple(sorted(offline)),
+        is_closed=bool(offline) and inputs.closed.issuperset(offline),
         blocked=_blocked_workloads(site, change, offline, state) if offline else (),
         outdated=tuple(sorted(e.name for e in devices if e.schema < layouts.SWITCH_SCHEMA)),
     )
@@ -158,6 +159,12 @@ def describe_switches(switches: Sequence[SiteSwitch]) -> Iterator[str]:
 
 
 def _offline_warnings(switches: Sequence[SiteSwitch]) -> Iterator[str]:
+    closed = (e.site for e in switches if e.is_closed and e.offline and not e.skips_gate)
+    if sites := join_truncated(closed):
+        yield f"site {sites} is closed, and switches when it opens"
+    if names := _list_blocked([each for each in switches if each.is_closed and each.skips_gate]):
+        yield f"warning: {names} will be down until the site opens"
+    switches = [each for each in switches if not each.is_closed]
     waiting = [each for each in switches if not each.skips_gate]
     if offline := _list_waiting({each.site: each.offline for each in waiting}, describe_recovery):
         if blocked := _list_blocked(waiting):
