@@ -87,8 +87,8 @@ def lock_site(site: EncryptedLab) -> None:
 
 def test_the_plain_neighbour_gets_no_secret_and_no_copy(site):
     wait(lambda: all(has_marker(site, e) for e in ENCRYPTED), "the copy", within=TIMEOUT, every=1)
-    sealed = {row["name"]: row["sealed"] for row in site.lab.rows("get", "nodes")}
-    assert sealed == {"n1": [], "n2": ["shop/password"], "n3": ["shop/password"]}
+    holders = [e for e in ("n1", *ENCRYPTED) if any(site.state(e).rglob("secret*password*"))]
+    assert holders == [*ENCRYPTED]
     assert not has_marker(site, "n1")
     assert inventory(site) == {"n1": "no", "n2": "yes", "n3": "yes"}
     assert "only an operator can unlock n2" in site.lab.edgectl("doctor", code=None).stdout
@@ -106,10 +106,11 @@ def test_a_locked_site_fails_nothing_over_to_it_and_suggests_no_loss(site):
 
 
 def test_only_a_confirming_fleet_wide_operator_unlocks(site):
-    scoped = add_operator(site.lab, "scoped", "--site=shop", "--host")
-    scoped.edgectl("node", "unlock", "n2", "--yes", code=ExitCode.NOT_ALLOWED)
+    scoped = add_operator(site.lab, "scoped", "--scope=shop", "--site=shop", "--host")
+    unlock = ("node", "unlock", "n2", "--yes")
+    assert "fleet-wide" in scoped.edgectl(*unlock, code=ExitCode.NOT_ALLOWED).stderr
     later = add_operator(site.lab, "later")
-    later.edgectl("node", "unlock", "n2", "--yes", code=ExitCode.NOT_ALLOWED)
+    assert "--key" in later.edgectl(*unlock, code=ExitCode.NOT_ALLOWED).stderr
     site.lab.edgectl("node", "unlock", "n1", "--yes", code=ExitCode.FAILURE)
     site.lab.edgectl("node", "unlock", "n2", code=ExitCode.FAILURE)
     assert not any(map(site.has_key, ENCRYPTED))

@@ -62,6 +62,7 @@ def operator_keys(fleet: Fleet) -> protocol.Openers:
 
 
 def require_permission(fleet: Fleet) -> None:
+    fleet.snapshot.trusted_keys()  # a new operator is not in the stored list yet
     fleet.require_full_operator()
     if not authority.is_fleet_wide_scope(fleet.local_operator.scope):
         raise CommandExit(ExitCode.NOT_ALLOWED, "only a fleet-wide operator may unlock a device")

@@ -66,8 +66,10 @@ def unlock(  # noqa: PLR0913 - one parameter for each option
         confirmed = list(_confirm(prepared, address, failures, is_yes=yes))
         if submitted := list(_submit(fleet, confirmed, failures)):
             unlocks.wait_for_restarts(fleet, submitted)
+    for failure in failures[:-1]:
+        terminal.print_message(f"edgectl: {failure}")
     if failures:
-        raise CommandExit(exit_code_for(failures[0]), "\n".join(map(str, failures)))
+        raise failures[-1]
 
 
 def _unlock_disk(opts: GlobalOptions, mount: Path, key: Path | None) -> None:
