@@ -6,6 +6,7 @@
     ├── ManifestError        invalid manifest; the error names the line
     ├── ConfigError          invalid local set-up: a setting, a key, a folder
     │   ├── KeyMissing       the signing key is not on this machine
+    │   ├── DiskNotPrepared  a new device must first encrypt its folders
     │   └── StoreError       stored state cannot be read or written
     │       ├── StoreAway    the database server is temporarily unavailable
     │       └── Damaged      a device's identity files are corrupt

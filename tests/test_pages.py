@@ -117,7 +117,7 @@ def options_of_edgectl(words: list[str]) -> set[str]:
     context = click.Context(command)
     known = {"--help"}
     for word in words:
-        known |= {name for each in command.params for name in each.opts}
+        known |= {name for each in command.params for name in (*each.opts, *each.secondary_opts)}
         if isinstance(command, DefaultCommandGroup) and word not in command.commands:
             command = next(iter(command.commands.values()))
         if not isinstance(command, click.Group) or word.startswith("-") or word == "COMMAND":
@@ -125,7 +125,7 @@ def options_of_edgectl(words: list[str]) -> set[str]:
         found = command.get_command(context, word)
         assert found is not None, word
         command = found
-    return known | {name for each in command.params for name in each.opts}
+    return known | {name for each in command.params for name in (*each.opts, *each.secondary_opts)}
 
 
 @pytest.mark.parametrize("entry", [*ISSUE_ENTRY.finditer(KNOWN_ISSUES)], ids=lambda each: each[1])

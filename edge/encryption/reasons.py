@@ -1,5 +1,6 @@
 """Why an unlocker refuses or has no slot, as codes for programs and as text for people."""
 
+from collections.abc import Mapping
 from enum import StrEnum
 
 from edge.model.encryption import EncryptionStatus
@@ -21,7 +22,7 @@ class Reason(StrEnum):
     NO_SLOTS = "no-slots"
 
 
-_HUB_TEXTS: dict[str, str] = frozendict(
+_HUB_TEXTS: Mapping[str, str] = frozendict(
     {
         Reason.HUB_AT_SITE: "the hub runs at the same site, and could be stolen with it",
         Reason.PRIVATE_ADDRESS: "the hub sees only a private address, which identifies no site",

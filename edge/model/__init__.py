@@ -8,6 +8,7 @@ Defaults are the hardened settings. Defaults are not encoded, so a field that we
 one is always visible in the signed bytes. A new field needs a `Since` marker.
 """
 
+from edge.model.encryption import EncryptionStatus
 from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
 from edge.model.jobs import JobStatus
 from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
@@ -111,6 +112,7 @@ __all__ = [
     "Condition",
     "Detour",
     "DeviceProblem",
+    "EncryptionStatus",
     "Environment",
     "Facts",
     "Failover",

@@ -97,7 +97,7 @@ def install(options: InstallOptions) -> int:
         before.append(RemoveFile(str(options.join.absolute())))  # a secret, and already copied
     # Reload on every run: an earlier run may have stopped right after writing the rules.
     reload = (APPARMOR_STEP_DESCRIPTION,) if apparmor.loaded_podman_profiles() else ()
-    disk = (encrypted_install.describe_preparation(settings, unprepared),) if unprepared else ()
+    disk = [encrypted_install.describe_preparation(settings, unprepared)] if unprepared else []
     if options.dry_run:
         planned = (*before, *disk, *reset, *reload, SELFTEST_STEP_DESCRIPTION, *starts)
         runner.print_install_steps(planned, as_json=options.as_json)

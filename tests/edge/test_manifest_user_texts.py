@@ -19,7 +19,7 @@ backup.password_secret backup.at backup.zone backup.secrets backup.calls backup.
 """Names and paths. They are searched only for the values of known secrets."""
 DERIVED = """
 image disk held values value_tables site_values site_needs secrets_per hours.templates
-collect.templates run.templates image_mounts
+backup.templates collect.templates run.templates image_mounts
 alerts.templates backup.image backup.fleet_id backup.values backup.value_tables backup.secrets_per
 """
 """These come from a registry, from other fields, or from the top-level ``values``."""

@@ -27,8 +27,8 @@ EXAMPLES = {
         "volume/shop/data:/prices.csv . --from yesterday": "from a backup",
     },
     "volumes browse": {
-        "shop/data": "its backups and restore points",
-        "shop/data:/reports --from latest": "a folder in the last backup",
+        "shop/data": "its backups",
+        "shop/data:/docs --from latest": "the files in one",
     },
     "port-forward": {"shop/db 5432": "the same local port", "shop/web.1 8080:80": "another one"},
     "restart": {"shop/web": "each replica in turn", "shop/web.2 --recreate": "a new container"},

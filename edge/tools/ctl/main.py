@@ -85,7 +85,7 @@ COMMAND_GROUPS = {
         "integrations": ("integrations:integrations", "Connect Prometheus or Home Assistant."),
     },
     "Devices and sites": {
-        "node": ("node:node", "Approve, label, drain, reboot, replace or revoke devices."),
+        "node": ("node:node", "Approve, label, drain, unlock, replace or revoke devices."),
         "token": ("token:token", "Manage join tokens for new devices."),
         "site": ("site:site", "Manage a site's address, DNS, quorum and time zone."),
         "upgrade": ("upgrade:upgrade", "Upgrade edge-node or the system of devices."),

@@ -112,7 +112,7 @@ def test_a_copy_that_waits_for_promotion_is_critical(is_power_cut):
         site.cut_power_and_lose_n1(30)
     else:
         site.device("n1", "dead")
-    (alert,) = site.run(100, "workload-down")
+    (alert,) = site.run(400 if is_power_cut else 100, "workload-down")  # n1 may still be booting
     assert alert.is_critical
     assert "notes/db" in alert.subjects
 

@@ -11,7 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.rollout.shapes import Window
-from edge.rollout.windows import DAY, began_at, is_open, malformed, opens_next, own_delay, problem
+from edge.rollout.windows import began_at, is_open, malformed, opens_next, own_delay, problem
+from edge.util.units import DAY
 
 HOUR = 3600.0
 NODES = [f"n{index}" for index in range(1, 21)]

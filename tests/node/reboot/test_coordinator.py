@@ -40,7 +40,10 @@ def find_blocker(folder, now=0.0, *, answer="", attempt=None, reboots=True, faul
     if fault:
         agent.problems.report(fault, "summary", "advice")
     failover = SimpleNamespace(
-        agent=agent, failover_loop=loop, settings=SimpleNamespace(run=folder)
+        agent=agent,
+        failover_loop=loop,
+        settings=SimpleNamespace(run=folder),
+        find_unlock_blocker=None,
     )
     coordinator = Coordinator(
         failover=failover, prober=SimpleNamespace(probe=probe), purpose="upgrade"

@@ -27,7 +27,9 @@ async def _tunnels():
 async def test_reports_status_and_newest_events_when_podman_is_down(tmp_path):
     events = [Event(seq=n, at=1.0, kind="failed", subject="x", text="y") for n in range(5)]
     fake_context = SimpleNamespace(
-        agent=SimpleNamespace(journal=SimpleNamespace(events=deque(events))),
+        agent=SimpleNamespace(
+            journal=SimpleNamespace(events=deque(events)), device=SimpleNamespace(store_guard=None)
+        ),
         podman=f"unix://{tmp_path}/podman.sock",
         status=lambda: {"name": "n1", "bad": [{"version": 2, "log": "output"}]},
         traffic=SimpleNamespace(tunnel_status=_tunnels),

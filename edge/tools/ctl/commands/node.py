@@ -51,7 +51,7 @@ node_names_argument = click.argument(
 
 @click.group()
 def node() -> None:
-    """Approve, label, drain, reboot, unlock, replace or revoke devices."""
+    """Approve, label, drain, unlock, replace or revoke devices."""
 
 
 node.add_command(network)

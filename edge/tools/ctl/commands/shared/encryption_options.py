@@ -56,13 +56,13 @@ class _Choice(Struct, frozen=True, kw_only=True):
     unlock_from_anywhere: bool
 
 
-def encryption_options(command: Callable[..., None]) -> Callable[..., None]:
+def encryption_options(command: Callable[..., int | None]) -> Callable[..., int | None]:
     """Add the options to a command, which gets their `EncryptionLabels` as ``encryption``."""
 
     @functools.wraps(command)
-    def wrapper(*arguments: object, **options: Any) -> None:  # noqa: ANN401 - any option
+    def wrapper(*arguments: object, **options: Any) -> int | None:  # noqa: ANN401 - any option
         choice = _Choice(**{name: options.pop(name) for name in _Choice.__struct_fields__})
-        command(*arguments, encryption=_build_labels(choice), **options)
+        return command(*arguments, encryption=_build_labels(choice), **options)
 
     for option in reversed(OPTIONS):
         option(wrapper)

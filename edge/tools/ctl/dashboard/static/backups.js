@@ -63,7 +63,7 @@ function buildRow(file) {
   const path = `${folder.path}/${file.name}`;
   const name = file.kind === "folder" ? button(`${file.label}/`, () => openFolder(path), "name") : file.label;
   const download = button("Download", () => request("/download", path, file.kind));
-  download.ariaLabel = `Download ${file.label}`;
+  download.setAttribute("aria-label", `Download ${file.label}`);
   const row = document.createElement("tr");
   for (const content of [name, file.size, file.time, ["file", "folder"].includes(file.kind) ? download : ""]) {
     row.insertCell().append(content);

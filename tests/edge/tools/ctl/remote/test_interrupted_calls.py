@@ -13,6 +13,7 @@ UNCHANGING_CALLS = {
     *("copy-out", "describe", "image-out", "journal", "log", "logs", "reach", "volumes"),
     *(
         "volume-backup",
+        "unlock-request",
         "volume-browse",
         "volume-read",
         "volume-out",

@@ -62,9 +62,9 @@ def test_states_the_loss_the_recovery_time_and_the_space():
     assert "edgectl volumes backup" in not_a_backup.text
 
 
-def test_states_the_wait_for_rebooted_voters():
+def test_states_the_wait_after_a_boot():
     workload = replicated(failover="strict", replicate=Replicate(failover_after=20))
-    assert "65 s" in preview(workload).prospects[0].text
+    assert "303 s" in preview(workload).prospects[0].text
 
 
 @pytest.mark.parametrize("rejoin", ["keep_original", "keep_taker"])
