@@ -57,6 +57,9 @@ class _LockedKey(sealing.OpeningKey):
     def open(self, box: bytes) -> bytes:  # noqa: ARG002
         raise TrustError("locked", "cannot decrypt anything: this device is locked")
 
+    def pair_key(self, public: str) -> sealing.PairKey:  # noqa: ARG002
+        raise TrustError("locked", "cannot exchange keys: this device is locked")
+
 
 class Identity(Struct, frozen=True, kw_only=True):
     """The device's private keys, and their public halves.

@@ -4,6 +4,9 @@ After `CONNECTION_PREFIX`, the receiver sends a new X25519 key, and the sender i
 new key. The session keys derive from these and from the devices' enrolled mesh keys, so recorded
 traffic stays secret even if a device is stolen later. The replication processes then take over the
 socket, so nothing here may read ahead.
+
+A thief can read the mesh key of an encrypted device. If either device is encrypted, the session
+keys therefore also derive from the two ``seal`` keys, which a locked device lacks.
 """
 
 import asyncio
@@ -15,6 +18,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from edge import sealing
+from edge.encryption.labels import is_encrypted
 from edge.errors import EdgeError, TemporaryError, WireError
 from edge.names import KeyText, Short
 from edge.sealing import PairKey, SecretKey
@@ -27,6 +31,9 @@ from node.replication.triggers import CONNECTION_PREFIX
 GREETING_MAX_BYTES = 512
 NONCE = bytes(24)
 """A fixed nonce is safe, because each key encrypts a single message."""
+OLD_SENDER_REFUSAL = (
+    "it is encrypted, and this device's edge-node is too old; run `edgectl upgrade`"
+)
 
 
 class Greeting(Struct, frozen=True, array_like=True):
@@ -61,13 +68,15 @@ class Session:
         self._agent = agent
         self._private = os.urandom(32)
         self._secret = b""
+        self._seal_secret = b""
         self._greeting = Greeting(agent.ledger.me, sealing.exchange_public(self._private))
         self._static: PairKey | None = None
 
     def key(self, purpose: str) -> bytes:
         """Return the session's key for one purpose."""
         assert self._static is not None  # noqa: S101 - the greetings have been exchanged
-        return self._static.derive(f"tutti replication {purpose}\n".encode() + self._secret)
+        context = f"tutti replication {purpose}\n".encode()
+        return self._static.derive(context + self._secret + self._seal_secret)
 
     async def make_offer(self, peer: str, offer: SyncOffer) -> OfferAnswer:
         """Offer a sync to a neighbour, and return its answer."""
@@ -85,7 +94,14 @@ class Session:
         await self._send_message(msgspec.msgpack.encode(self._greeting))
         theirs = _decode(await self._read_message(GREETING_MAX_BYTES), Greeting)
         self._derive(theirs, (theirs, self._greeting))
-        return await self._read_sealed("offer", SyncOffer)
+        try:
+            return await self._read_sealed("offer", SyncOffer)
+        except WireError:
+            # UNTIL 0.8.0: a sender of 0.6.0 omits the seal keys, and can read only this refusal.
+            if self._seal_secret:
+                self._seal_secret = b""
+                await self.answer(WireError(OLD_SENDER_REFUSAL))
+            raise
 
     async def answer(self, refusal: EdgeError | None = None) -> None:
         """Accept the offer, or refuse it."""
@@ -100,7 +116,11 @@ class Session:
             raise WireError("the other device is not a member of this site")
         self.peer = theirs.device
         self._secret = PairKey(self._private, theirs.key).derive(msgspec.msgpack.encode(greetings))
-        self._static = PairKey(self._agent.device.identity.mesh, member.member.keys.mesh)
+        identity = self._agent.device.identity
+        self._static = PairKey(identity.mesh, member.member.keys.mesh)
+        if any(is_encrypted(ledger.labels_of(each)) for each in (ledger.me, theirs.device)):
+            seal_pair = identity.seal.pair_key(member.member.keys.seal)
+            self._seal_secret = seal_pair.derive(b"tutti replication\n" + self._secret)
 
     async def _send_sealed(self, purpose: str, message: Struct) -> None:
         box = SecretKey(self.key(purpose)).seal(NONCE, msgspec.msgpack.encode(message))

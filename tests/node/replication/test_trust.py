@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import sealing
+from edge.encryption.labels import encryption_labels
 from edge.errors import WireError
 from edge.model import Volume
 from edge.model.replication import Replicate
@@ -19,6 +20,8 @@ from node.replication.model.models import Snapshot, Unit, VolumeSpec
 from node.replication.model.orders import SyncOffer
 from node.replication.runtime.handshake import Session
 from node.replication.site import admission, units
+from tests.support import builders, key_slots
+from tests.support.key_slots import N1, N2
 
 DEVICES = {e.name: e for e in fleet.device_specs({"a": 4, "b": 1}, {"n4": {"disk": "none"}})}
 DB = fake_workload(
@@ -119,3 +122,47 @@ def test_neighbours_agree_on_a_key():
 def test_no_offer_is_read_without_the_enrolled_keys(sender, receiver):
     with pytest.raises(WireError):
         asyncio.run(exchange(agent(*sender), agent(*receiver)))
+
+
+def site_agent(device, labels, *, has_seal_key=True):
+    """Return a device of a site where only n2 may be encrypted; a thief lacks its seal key."""
+    ledger = key_slots.site(device, n1={}, n2=labels)
+    for each in (N1, N2):
+        enrolled = ledger.members[each.id]
+        keys = replace(enrolled.member.keys, mesh=sealing.exchange_public(each.sign.seed))
+        ledger.members[each.id] = replace(enrolled, member=replace(enrolled.member, keys=keys))
+    seal = device.seal if has_seal_key else builders.opening_key("thief")
+    identity = SimpleNamespace(mesh=device.sign.seed, seal=seal)
+    return SimpleNamespace(ledger=ledger, device=SimpleNamespace(identity=identity))
+
+
+@pytest.mark.parametrize("direction", [1, -1], ids=["receives", "sends"])
+def test_an_encrypted_device_syncs_only_with_its_seal_key(direction):
+    encrypted = encryption_labels()
+    plain = site_agent(N1, encrypted)
+    assert asyncio.run(exchange(*(plain, site_agent(N2, encrypted))[::direction]))[1]
+    for thief in (site_agent(N2, encrypted, has_seal_key=False), site_agent(N2, {})):
+        with pytest.raises(WireError):
+            asyncio.run(exchange(*(plain, thief)[::direction]))
+
+
+def test_plain_devices_need_no_seal_key_as_in_the_previous_release():
+    assert asyncio.run(exchange(site_agent(N1, {}), site_agent(N2, {}, has_seal_key=False)))[1]
+
+
+def test_a_sender_that_omits_the_seal_keys_can_read_its_refusal():
+    async def offer():
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            client = socket.create_connection(server.getsockname())
+            with client, server.accept()[0] as accepted:
+                old = Session(site_agent(N1, {}), client)
+                receiver = Session(site_agent(N2, encryption_labels()), accepted)
+                sending = asyncio.create_task(
+                    old.make_offer(N2.id, SyncOffer(snapshot=SNAPSHOT, mode="snapshot"))
+                )
+                await asyncio.get_running_loop().sock_recv(accepted, 1)
+                with pytest.raises(WireError):
+                    await receiver.read_offer()
+                return await sending
+
+    assert "edgectl upgrade" in asyncio.run(offer()).refusal
