@@ -17,7 +17,7 @@ from edge.documents import (
     Revocation,
     Voucher,
 )
-from edge.names import NO_DEVICE, DeviceId
+from edge.names import ENCRYPTED_LABEL, NO_DEVICE, DeviceId
 from edge.trust import authority
 from edge.trust.ledger import Enrolled, Ledger
 from edge.trust.rule_input import VerificationInput, VerificationRule
@@ -115,6 +115,7 @@ def _check_member_update(context: VerificationInput, before: Enrolled) -> Refuse
     """Reject an enrolment update that changes the device's name or join token.
 
     The token determines the device's site, and revoking the token must still revoke the device.
+    An encrypted device cannot change its keys either, because a thief can read its signing key.
     """
     document = cast("Member", context.document)
     identity = (before.member.name, before.member.voucher)
@@ -123,6 +124,10 @@ def _check_member_update(context: VerificationInput, before: Enrolled) -> Refuse
         return Refused(reason="wrong-member", problem=problem)
     if before.member.keys.sign not in context.signers:
         return unauthorised("the key change is not signed by the device's previous key")
+    is_encrypted = ENCRYPTED_LABEL in context.ledger.labels_of(document.device)
+    if is_encrypted and document.keys != before.member.keys:
+        problem = "an encrypted device cannot change its keys; use `edgectl node replace`"
+        return Refused(reason="wrong-member", problem=problem)
     return None
 
 

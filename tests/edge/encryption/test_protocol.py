@@ -112,4 +112,6 @@ def test_keys_that_a_thief_has_enrolled_prove_nothing():
     member = a.member(N1, 2, voucher="n1", keys=replace(N1.keys, seal=forged.public))
     pair = forged.pair_key(sealing.exchange_of(a.HUB.public))
     request = Requester(N1.id, N1.sign).request(None, pair=pair)
-    assert not protocol.is_from_unlocked_device(request, site(N1, a.signed(member, N1.sign)), a.HUB)
+    ledger = site(N1)  # only a hub that has lost the first record would accept the thief's
+    ledger.members[N1.id] = replace(ledger.members[N1.id], member=member, digest=a.digest(member))
+    assert not protocol.is_from_unlocked_device(request, ledger, a.HUB)

@@ -5,6 +5,7 @@ import pytest
 
 from edge import sealing
 from edge.documents import Scope
+from edge.encryption.labels import encryption_labels
 from edge.trust import Accepted, Ledger, judge, withheld
 from edge.trust.device_rules import STORED_ENROLMENTS_MAX, device_id
 from tests.support import builders as a
@@ -185,6 +186,15 @@ def test_key_rotation_needs_the_old_and_the_new_key():
     assert reason(rotated, ledger, new) == "not-authorised"
     assert reason(rotated, ledger, N1.sign) == "not-authorised"
     assert reason(rotated, ledger, N1.sign, new) == "accepted"
+
+
+@pytest.mark.parametrize("use", ["seal", "wireguard", "mesh"])
+def test_the_plain_signing_key_cannot_replace_an_encrypted_devices_keys(use):
+    changed = keys(N1, **{use: a.opening_key("thief").public})
+    for labels, verdict in (({}, "accepted"), (encryption_labels(), "wrong-member")):
+        ledger = record_accepted(fleet(), a.voucher("v2", labels=labels))
+        record_accepted(ledger, a.member(N1, voucher="v2"), a.signing_key("join v2"), N1.sign)
+        assert reason(a.member(N1, 2, voucher="v2", keys=changed), ledger, N1.sign) == verdict
 
 
 def test_the_join_key_cannot_rotate_a_devices_keys():
