@@ -1,6 +1,7 @@
 """Stores the key slots of an encrypted device in two files, of which either one is enough."""
 
-from contextlib import suppress
+import os
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import msgspec
@@ -24,7 +25,24 @@ def save(state: Path, slots: SlotFile) -> None:
     for path in (state / name for name in SLOTS_FILES):
         if _read(path) != content:
             files.make_folder(path.parent)
-            checksum.write(path, content)
+            _replace(path, content)
+
+
+def _replace(path: Path, content: bytes) -> None:
+    """Replace a file durably, and then zero the old one, whose slots would stay in free blocks."""
+    with ExitStack() as stack:
+        try:
+            old = stack.enter_context(path.open("r+b", buffering=0))
+        except OSError:
+            old = None
+        checksum.write(path, content)
+        if old is None:
+            return
+        with suppress(OSError):  # a bad block must not hide that the new slots are stored
+            status = os.fstat(old.fileno())
+            if not status.st_nlink:
+                old.write(bytes(min(status.st_size, SLOT_FILE_MAX_BYTES)))
+                os.fsync(old.fileno())
 
 
 def _read(path: Path) -> bytes:

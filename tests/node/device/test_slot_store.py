@@ -44,3 +44,13 @@ def test_an_interrupted_change_leaves_the_old_or_the_new_slots(tmp_path, monkeyp
     with pytest.raises(StoreError):
         slot_store.save(tmp_path, new)
     assert slot_store.load(tmp_path) in (old, new)
+
+
+@pytest.mark.parametrize("name", SLOTS_FILES)
+def test_a_replaced_file_is_zeroed(tmp_path, name):
+    slot_store.save(tmp_path, slots_of(site(N1)))
+    new = slots_of(site(N1), route(THIEF))
+    with (tmp_path / name).open("rb") as old:
+        slot_store.save(tmp_path, new)
+        assert set(old.read()) == {0}
+    assert slot_store.load(tmp_path) == new
