@@ -60,7 +60,7 @@ def wipe_devices(fleet: Fleet, names: Collection[str]) -> None:
             fleet.ui.print_message(f"warning: {name} keeps the images {reason}: {images}")
     if problems:
         advice = "nothing was revoked; correct this and try again, or revoke it without a wipe"
-        raise CommandExit(ExitCode.FAILURE, "\n".join((*problems, advice)))
+        raise CommandExit(ExitCode.FAILURE, "; ".join((*problems, advice)))
 
 
 def _start_wipes(fleet: Fleet, names: Collection[str], request: WipeRequest) -> None:
