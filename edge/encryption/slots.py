@@ -31,7 +31,7 @@ class Unlocker(Struct, frozen=True, kw_only=True, omit_defaults=True):
     device: str = ""
     """A neighbour's device ID."""
     address: str = ""
-    """The device's last known address. The hub requires it, and an operator is shown it."""
+    """The last address, if it identifies the site. The hub requires it; an operator sees it."""
 
 
 class KeySlot(Struct, frozen=True, kw_only=True):

@@ -109,9 +109,11 @@ def choose_unlockers(
     trust = ledger.trust
     if trust is None or ledger.is_hidden("trust"):
         return tuple(each.unlocker for each in stored.slots)  # a damaged file removes nobody
-    unlockers = [*_operators(trust, stored.address), *_neighbours(ledger, own_labels)]
+    # An operator must not rely on an address that a thief can have too, or that was not checked.
+    is_site_address = not stored.hub_problem and not labels.unlocks_from_anywhere(own_labels)
+    address = stored.address if is_site_address else ""
+    unlockers = [*_operators(trust, address), *_neighbours(ledger, own_labels)]
     if stored.address and not stored.hub_problem:
-        address = "" if labels.unlocks_from_anywhere(own_labels) else stored.address
         keys = sorted({sealing.exchange_of(each.key) for each in trust.hubs})
         unlockers += (Unlocker(kind="hub", name="hub", key=e, address=address) for e in keys)
     return tuple(each for each in unlockers if sealing.can_seal(each.key))
@@ -123,11 +125,13 @@ def neighbour_key(
     """Return the key with which ``neighbour`` may unlock ``device``, or "" if it may not.
 
     A join file on a stolen card can enrol a device, so the neighbour needs an operator's approval.
+    That must cover every scope of the device, or a scoped operator could open others' data.
     """
     if neighbour == device or ledger.site_of(neighbour) != ledger.site_of(device):
         return ""
-    scopes = {"", *secrets.approvers(ledger, device)}
-    if secrets.doubt(ledger, neighbour) or not scopes & secrets.approvers(ledger, neighbour):
+    needed = secrets.approvers(ledger, device) or {""}
+    approved = secrets.approvers(ledger, neighbour)
+    if secrets.doubt(ledger, neighbour) or not ("" in approved or needed <= approved):
         return ""
     member = ledger.members[neighbour].member
     if labels.boots_offline_with(own_labels, member.name):

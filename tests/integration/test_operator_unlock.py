@@ -113,12 +113,15 @@ def test_only_a_confirming_fleet_wide_operator_unlocks(site):
     assert "--key" in later.edgectl(*unlock, code=ExitCode.NOT_ALLOWED).stderr
     site.lab.edgectl("node", "unlock", "n1", "--yes", code=ExitCode.FAILURE)
     site.lab.edgectl("node", "unlock", "n2", code=ExitCode.FAILURE)
+    site.lab.edgectl(*unlock, code=ExitCode.FAILURE)  # a private address identifies no site
     assert not any(map(site.has_key, ENCRYPTED))
 
     # An operator who was added meanwhile has no slot, as after `fleet recover`.
     (root_key,) = (site.lab.folder / "home").rglob("root.key")
-    later.edgectl("node", "unlock", "--site=shop", "--yes", f"--key={root_key}")
-    assert inventory(site) == {"n1": "no", "n2": "yes", "n3": "yes"}
+    address = site.lab.address("n2")
+    later.edgectl("node", "unlock", "n2", f"--address={address}", f"--key={root_key}")
+    unlocked = {"n1": "no", "n2": "yes", "n3": "yes"}
+    wait(lambda: inventory(site) == unlocked, "n2 unlocks n3", within=TIMEOUT, every=2)
     assert has_marker(site, serving(site))
     assert "n2" in audit_entries(site, "unlock")
 
@@ -129,7 +132,6 @@ def test_a_new_address_needs_more_than_yes(site):
     lock_site(site)
     refused = site.lab.edgectl("node", "unlock", "--site=shop", "--yes", code=ExitCode.FAILURE)
     assert THIEF in refused.stderr
-    assert site.lab.address("n2") in refused.stderr
     site.lab.edgectl("node", "unlock", "n2", f"--address={ELSEWHERE}", code=ExitCode.FAILURE)
     assert not any(map(site.has_key, ENCRYPTED))
 

@@ -9,7 +9,7 @@ from edge.encryption import labels, slots
 from edge.encryption.reasons import Reason
 from edge.encryption.unlockers import ROOT_KEY_NAME, site_address
 from edge.errors import TrustError
-from edge.trust import Head
+from edge.trust import Head, secrets
 from tests.support import builders as a
 from tests.support.key_slots import (
     ANYWHERE,
@@ -127,6 +127,37 @@ def test_a_new_address_replaces_the_slots_of_the_hub_and_the_operators():
     assert slots.open_box(slot_for(after, "hub").box, a.HUB).address == THIEF
     assert slots.open_box(slot_for(after, "operator").box, a.OPERATOR_SEAL).address == THIEF
     assert after.of_kind("neighbour") == before.of_kind("neighbour")
+
+
+@pytest.mark.parametrize("chosen", [DEFAULT, ANYWHERE])
+@pytest.mark.parametrize(
+    "hub_route",
+    [
+        route("10.0.0.9"),
+        route("192.168.1.11", hub="192.168.1.2"),
+        route(is_portable=True),
+        route(is_shared=True),
+    ],
+)
+def test_an_operator_is_not_shown_an_address_that_a_thief_can_have(hub_route, chosen):
+    stored = slots_of(site(N1, n1=chosen), hub_route)
+    assert not slots.open_box(slot_for(stored, "operator").box, a.OPERATOR_SEAL).address
+
+
+@pytest.mark.parametrize(
+    ("own", "neighbours", "has_slot"),
+    [
+        ({"", "shop"}, {"shop"}, False),
+        ({"bank", "shop"}, {"shop"}, False),
+        (set(), {"shop"}, False),
+        ({"shop"}, {"shop"}, True),
+        ({"bank", "shop"}, {""}, True),
+    ],
+)
+def test_a_neighbours_approvals_must_cover_the_devices(monkeypatch, own, neighbours, has_slot):
+    ledger = site(N1)
+    monkeypatch.setattr(secrets, "approvers", lambda _, e: own if e == N1.id else neighbours)
+    assert bool(slots_of(ledger).of_kind("neighbour")) == has_slot
 
 
 def test_a_fallback_route_keeps_the_hubs_slot():

@@ -41,6 +41,7 @@ class PreparedUnlock:
     name: str
     site: str
     last_address: str
+    """Empty if the device had no address that identifies its site."""
     address: str
     """Where the hub saw this request come from, or "" if it has not seen it."""
     reply: UnlockReply = field(repr=False, compare=False)
@@ -51,8 +52,12 @@ class PreparedUnlock:
 
     def describe(self) -> str:
         present = f"connects from {self.address}" if self.address else "its address is unknown"
-        last = self.last_address or "an unknown address"
-        change = f"; it was last unlocked at {last}" if self.has_moved else ", as before"
+        if not self.last_address:
+            change = "; it has no last address that identifies its site"
+        elif self.has_moved:
+            change = f"; it was last unlocked at {self.last_address}"
+        else:
+            change = ", as before"
         return f"{self.name} at {self.site}: {present}{change}"
 
 

@@ -60,6 +60,15 @@ def test_a_new_address_must_be_named(site, locked):
     assert locked.requester.unwrap(locked.slot, locked.replies[0]) == DISK_KEY
 
 
+def test_yes_is_not_enough_without_an_address_that_identifies_the_site(site, locked):
+    unlocker = msgspec.structs.replace(OPERATOR, address="")
+    locked.slot = slots.create_slot(DISK_KEY, locked.device.id, unlocker)
+    locked.ask_hub("10.0.0.9")
+    assert site.run("node unlock e1 --yes") == ExitCode.FAILURE
+    assert not locked.replies
+    assert site.run("node unlock e1 --address 10.0.0.9") == ExitCode.OK
+
+
 def test_the_address_of_an_earlier_boot_does_not_count(site, locked):
     locked.ask_hub(SHOP)
     locked.requester = Requester(locked.device.id, locked.device.sign)
