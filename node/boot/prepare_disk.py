@@ -17,11 +17,10 @@ from edge.joinfile import JoinFile
 from edge.util import files
 from node.device import device
 from node.encryption import disk_key, folders, fscrypt
-from node.encryption.folders import ENCRYPTED_FOLDER, ENCRYPTED_FORMAT
+from node.encryption.folders import ENCRYPTED_FOLDER, ENCRYPTED_FORMAT, SET_ASIDE_SUFFIX
 from node.settings import Settings
 
 STORE_MODE = 0o755
-SET_ASIDE_SUFFIX = ".old-"
 
 
 def prepare(settings: Settings, join: JoinFile | None) -> list[str]:
@@ -131,4 +130,10 @@ def _set_aside(folder: Path) -> list[str]:
     target = next(each for each in numbered if not each.exists())
     folder.rename(target)
     files.sync_folder(folder.parent)
-    return [f"renamed {folder} to {target}; delete that folder if you do not need its files"]
+    advice = "delete that folder if you do not need its files"
+    if fscrypt.key_identifier(target):
+        advice = (
+            "it is encrypted and may hold the only copy of volumes; keep it and the state folder,"
+            " and read it with `edgectl node unlock --mounted`"
+        )
+    return [f"renamed {folder} to {target}; {advice}"]

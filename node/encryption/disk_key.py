@@ -1,6 +1,6 @@
 """The one key of a device's encrypted folders. Failures raise `StoreError`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -37,6 +37,25 @@ def unlock(settings: Settings, key: bytes) -> None:
     with suppress(StoreError):  # only now can a damaged copy be repaired
         if files.read(settings.state / KEY_FILE, at_most=fscrypt.KEY_BYTES) != key:
             files.write(settings.state / KEY_FILE, key)
+
+
+def is_encrypted(folder: Path) -> bool:
+    with _reporting("read the state of", folder):
+        return fscrypt.key_identifier(folder) is not None
+
+
+def unlock_matching(candidates: Iterable[Path], key: bytes) -> list[Path]:
+    """Unlock the folders that have this key, and return them. Nothing is written to the disk.
+
+    The key is never removed again, because another folder of the file system may need it.
+    """
+    matching = []
+    for folder in candidates:
+        with _reporting("unlock", folder):
+            identifier = fscrypt.key_identifier(folder)
+            if identifier and fscrypt.add_key(folder, key) == identifier:
+                matching.append(folder)
+    return matching
 
 
 def read(settings: Settings) -> bytes:

@@ -9,6 +9,8 @@ ENCRYPTED_FORMAT = 2
 """The format of an encrypted device's state folder. Release 0.6.0 refuses to open it."""
 LOCKED_RUN_FOLDER = "locked"
 """Within the run folder: what a locked daemon has instead of its private folder."""
+SET_ASIDE_SUFFIX = ".old-"
+"""With a number, ends the name of a folder that `edge-node prepare-disk` has renamed."""
 SLOTS_FILE_NAME = "unlock.json"
 SLOTS_FILES = (SLOTS_FILE_NAME, f"copies/{SLOTS_FILE_NAME}")
 """The two copies of the key slots, relative to the state folder."""

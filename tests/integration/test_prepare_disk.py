@@ -9,12 +9,14 @@ from dataclasses import replace
 import pytest
 
 from edge import documents, joinfile, sealing
+from edge.encryption.slots import SlotFile, Unlocker, create_slot
 from edge.errors import ConfigError, DiskNotPrepared, RuntimeFailure, StoreError, TrustError
 from edge.remote.wipe import WipeStatus
+from edge.tools.ctl.actions import mounted_disks
 from edge.util import files
 from node import wipe
-from node.boot import prepare_disk
-from node.device import device
+from node.boot import join, prepare_disk
+from node.device import device, slot_store
 from node.encryption import disk_key, folders, fscrypt
 from node.remote.wipe_handler import WIPE_FILE
 from node.rollout.bake_time import BakeState, BakingRevision
@@ -32,6 +34,8 @@ PLAIN_JOIN = joinfile.JoinFile(
 )
 TOKEN = a.voucher(labels={"tutti.encrypted": "true"})
 JOIN = replace(PLAIN_JOIN, voucher=documents.sign(TOKEN, a.OPERATOR))
+FIRST = a.opening_key("first")
+SECOND = a.opening_key("second")
 
 
 class PowerCut(BaseException):
@@ -274,3 +278,54 @@ def test_wipe_overwrites_the_slots_and_locks_the_disk(disk, settings, is_locked)
     assert disk.read_raw().count(slots) == 0
     after = open_device(settings)
     assert (after.is_locked, after.identity.public) == (True, before.identity.public)
+
+
+@pytest.fixture
+def image_settings(disk):
+    """Return the folders of a firmware image, whose state partition is ``disk``."""
+    files.make_folder(state := disk.path / "lib/tutti-node")
+    return Settings(state=state, containers=disk.path / "lib/containers")
+
+
+def enrol(settings, data, operator):
+    """Prepare the disk, and store a volume and one operator's slot; return the printed lines."""
+    changes = prepare_disk.prepare(settings, JOIN)
+    files.write(settings.containers / "volume", data)
+    unlocker = Unlocker(kind="operator", name="operator", key=operator.public)
+    slot = create_slot(disk_key.read(settings), "d-1", unlocker)
+    slot_store.save(settings.state, SlotFile(slots=(slot,)))
+    return "\n".join(changes)
+
+
+def unlock_mounted(disk, *operators):
+    found = mounted_disks.find_disk(disk.path)
+    unlocked = mounted_disks.unlock_disk(found, {each.public: each for each in operators})
+    mounted_disks.require_unlocked(found, unlocked)
+
+
+def volumes(disk):
+    return {each.read_bytes() for each in disk.path.glob("lib/containers*/volume")}
+
+
+def test_the_store_of_an_identity_that_was_moved_aside_opens(disk, image_settings):
+    enrol(image_settings, b"old", FIRST)
+    disk.reboot()
+    join.quarantine_damaged_state(image_settings.state)
+    assert "delete" not in enrol(image_settings, b"new", SECOND)
+    disk.reboot()
+    assert not volumes(disk)
+    with pytest.raises(TrustError, match="old-1"):
+        unlock_mounted(disk, SECOND)
+    assert volumes(disk) == {b"new"}
+    unlock_mounted(disk, FIRST, SECOND)
+    assert volumes(disk) == {b"old", b"new"}
+
+
+def test_the_store_opens_without_the_encrypted_folder(disk, image_settings):
+    enrol(image_settings, b"data", FIRST)
+    shutil.rmtree(image_settings.state / folders.ENCRYPTED_FOLDER)
+    files.sync_folder(image_settings.state)
+    disk.reboot()
+    assert not volumes(disk)
+    unlock_mounted(disk, FIRST)
+    assert volumes(disk) == {b"data"}

@@ -75,11 +75,13 @@ def unlock(  # noqa: PLR0913 - one parameter for each option
 def _unlock_disk(opts: GlobalOptions, mount: Path, key: Path | None) -> None:
     disk = mounted_disks.find_disk(mount)
     if key:
-        mounted_disks.unlock_disk(disk, key_files.unlock_openers(key))
+        unlocked = mounted_disks.unlock_disk(disk, key_files.unlock_openers(key))
     else:
         with open_fleet(opts.context) as fleet:
-            mounted_disks.unlock_disk(disk, unlocks.operator_keys(fleet))
-    terminal.print_message(f"unlocked {disk.containers}; unmount the disk to lock it again")
+            unlocked = mounted_disks.unlock_disk(disk, unlocks.operator_keys(fleet))
+    for store in (each for each in disk.stores if each in unlocked):
+        terminal.print_message(f"unlocked {store}; unmount the disk to lock it again")
+    mounted_disks.require_unlocked(disk, unlocked)
 
 
 def _encrypted_devices(fleet: Fleet, site: str) -> tuple[str, ...]:
