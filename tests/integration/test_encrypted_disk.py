@@ -29,6 +29,10 @@ secrets = {{ password = "/run/secrets/password" }}
 telemetry = true
 stop_after = "1s"
 command = ["sh", "-c", "m=marker; echo $m-{data} >/d/rows; echo $m-log; exec sleep 9999"]
+"""
+JOBS = """
+name = "jobs-{name}"
+together = true
 
 [workload.first]
 image = "REGISTRY/web:1"
@@ -76,7 +80,10 @@ def lab(tmp_path_factory):
             secret = ("secret", "set", f"{name}/password", "--from-file", "-")
             lab.edgectl(*secret, given=SECRET.decode())
         deploy(lab, "point")
+        for name, (label, _) in SITES.items():
+            lab.edgectl("deploy", lab.manifest(name, JOBS.format(name=name, label=label)), "--yes")
         lab.edgectl("node", "uncordon", "n2")
+        lab.edgectl("secret", "sync")
         await_copies(lab, b"marker-point")
         deploy(lab, "volume")
         await_copies(lab, b"marker-volume")
@@ -112,7 +119,7 @@ def files_with(marker, *paths):
 def await_copies(lab, marker):
     for name in ("n2", "n3"):
         folder = lab.layout.machine(name).podman_storage_dir / "volumes" / COPIES
-        wait(lambda folder=folder: files_with(marker, folder), f"a copy on {name}", within=240)
+        wait(lambda folder=folder: files_with(marker, folder), f"a copy on {name}", within=120)
 
 
 def record_reading(lab, name):

@@ -46,9 +46,9 @@ def lab(tmp_path_factory):
             deploy(lab, name, port, keys)
         for name in ("single", "copied"):
             rows_file(lab, "n1", name).write_text("sold")
-        lab.edgectl("node", "uncordon", "n2")
-        wait(partial(has_copy, lab, "n2", "sold"), "the copy", within=240)
-        lab.edgectl("node", "uncordon", "n3")
+        uncordon(lab, "n2")
+        wait(partial(has_copy, lab, "n2", "sold"), "the copy", within=120)
+        uncordon(lab, "n3")
         yield lab
 
 
@@ -56,6 +56,11 @@ def deploy(lab, name, port, keys):
     lab.edgectl("secret", "set", f"{name}/password", "--from-file", "-", given="password")
     text = WORKLOAD.format(name=name, port=port) + keys
     lab.edgectl("deploy", lab.manifest(name, text), "--yes")
+
+
+def uncordon(lab, node):
+    lab.edgectl("node", "uncordon", node)
+    lab.edgectl("secret", "sync")
 
 
 def rows_file(lab, node, deployment):
@@ -119,7 +124,7 @@ def test_locked_boots_keep_all_data_and_neighbours_take_over(lab):
     assert names <= {each.name for each in state.iterdir()} | set(folders.SLOTS_FILES)
     unlock(lab, "n1", key)
     for name in ("single", "copied"):
-        wait(partial(lab.fetch, "n1", port=DEPLOYMENTS[name][0]), f"{name} on n1", within=240)
+        wait(partial(lab.fetch, "n1", port=DEPLOYMENTS[name][0]), f"{name} on n1", within=120)
         assert rows_file(lab, "n1", name).read_text() == "sold"
     assert_nothing_was_lost(lab)
 
@@ -134,7 +139,7 @@ def test_locked_device_votes(lab):
     boot_locked(lab, locked)
     wait(partial(is_sick, lab, locked, "locked"), "the verdict", within=VERDICT_TIMEOUT)
     owners_key = power_off_for_good(lab, owner)
-    wait(partial(lab.containers, last, "strict"), "the failover", within=240)
+    wait(partial(lab.containers, last, "strict"), "the failover", within=120)
     unlock(lab, locked, key)
     unlock(lab, owner, owners_key)
     lab.lab("boot", owner)
@@ -145,9 +150,9 @@ def test_standby_that_is_unlocked_first_waits_for_the_last_writes(lab):
     lab.edgectl("node", "cordon", "n2", "n3")
     deploy(lab, "moving", MOVING_PORT, MOVING.replace(" }", ', failover_after = "10s" }'))
     rows_file(lab, "n1", "moving").write_text("old")
-    lab.edgectl("node", "uncordon", "n2")
-    wait(partial(has_copy, lab, "n2", "old"), "the copy", within=240)
-    lab.edgectl("node", "uncordon", "n3")
+    uncordon(lab, "n2")
+    wait(partial(has_copy, lab, "n2", "old"), "the copy", within=120)
+    uncordon(lab, "n3")
     keys = {each: power_off_for_good(lab, each) for each in ("n2", "n3")}
     rows_file(lab, "n1", "moving").write_text("new")
     keys["n1"] = power_off_for_good(lab, "n1")
@@ -161,7 +166,7 @@ def test_standby_that_is_unlocked_first_waits_for_the_last_writes(lab):
     time.sleep(SICK_AFTER)  # nothing must happen
     assert not lab.containers("n2", "moving")
     unlock(lab, "n1", keys["n1"])
-    wait(partial(lab.fetch, "n1", port=MOVING_PORT), "the primary", within=240)
+    wait(partial(lab.fetch, "n1", port=MOVING_PORT), "the primary", within=120)
     assert rows_file(lab, "n1", "moving").read_text() == "new"
 
 
