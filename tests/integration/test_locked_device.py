@@ -141,9 +141,9 @@ def test_locked_device_votes(lab):
     owners_key = power_off_for_good(lab, owner)
     wait(partial(lab.containers, last, "strict"), "the failover", within=120)
     unlock(lab, locked, key)
-    unlock(lab, owner, owners_key)
     lab.lab("boot", owner)
-    wait(lambda: lab.edgectl("status", code=None).returncode == 0, "the fleet", within=120, every=2)
+    unlock(lab, owner, owners_key)
+    wait(lambda: {each["state"] for each in lab.rows("get", "nodes")} == {"ready"}, "the devices")
 
 
 def test_standby_that_is_unlocked_first_waits_for_the_last_writes(lab):
@@ -174,16 +174,15 @@ def test_store_that_is_recreated_plain_gets_nothing(lab):
     store = lab.layout.machine("n2").podman_storage_dir
     key = power_off_for_good(lab, "n2")
     shutil.rmtree(store)
-    unlock(lab, "n2", key)
     lab.lab("boot", "n2")
-    lab.lab("kill", "n3")
+    unlock(lab, "n2", key)
     deploy_everywhere = WORKLOAD.format(name="all", port=8085) + 'every = "*"'
     lab.edgectl("secret", "set", "all/password", "--from-file", "-", given="password")
     lab.edgectl("deploy", lab.manifest("all", deploy_everywhere), "--yes", "--no-wait")
     wait(partial(lab.containers, "n1", "all"), "the control")
     wait(partial(is_sick, lab, "n2", "plain-folder"), "the verdict", within=VERDICT_TIMEOUT)
     assert [each for each in store.rglob("*") if each.is_file()] == []
-    assert lab.edgectl("status", code=None).returncode != 0
+    assert disk_key.is_unlocked(settings_of(lab, "n2"))
 
 
 def test_wipe_destroys_the_key_of_a_locked_device(lab):
