@@ -103,7 +103,7 @@ def fail_revision(lab):
     """Leave the log of a failed revision, which the device keeps after its container is gone."""
     for name, (label, _) in SITES.items():
         text = FAILING.format(name=name, label=label)
-        lab.edgectl("deploy", lab.manifest(name, text), "--yes", "--no-wait")
+        lab.edgectl("deploy", lab.manifest(name, text), "--yes", "--timeout=1s", code=None)
     for name in ("n1", "n3"):
         private = folders.private_folder(lab.layout.machine(name).state)
         wait(lambda e=private: files_with(b"marker-failure", *e.glob("*.json")), "the failure")

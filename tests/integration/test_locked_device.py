@@ -178,7 +178,9 @@ def test_store_that_is_recreated_plain_gets_nothing(lab):
     unlock(lab, "n2", key)
     deploy_everywhere = WORKLOAD.format(name="all", port=8085) + 'every = "*"'
     lab.edgectl("secret", "set", "all/password", "--from-file", "-", given="password")
-    lab.edgectl("deploy", lab.manifest("all", deploy_everywhere), "--yes", "--no-wait")
+    lab.edgectl(
+        "deploy", lab.manifest("all", deploy_everywhere), "--yes", "--timeout=1s", code=None
+    )
     wait(partial(lab.containers, "n1", "all"), "the control")
     wait(partial(is_sick, lab, "n2", "plain-folder"), "the verdict", within=VERDICT_TIMEOUT)
     assert [each for each in store.rglob("*") if each.is_file()] == []
