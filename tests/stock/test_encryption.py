@@ -66,7 +66,9 @@ def till(request, tmp_path_factory, dist: Path) -> Iterator[Device]:
             yield booted
 
 
-def join_command(till: Device, *options: str) -> str:
+def join_command(till: Device, dist: Path) -> str:
+    """Return the command, which installs the package if that is missing."""
+    options = () if till.succeeds("command -v edge-node") else ("--packages", str(dist))
     token = ("token", "create", "--site", SITE, "--encrypt", "--boot-offline")
     return till.lab.edgectl(*token, "--print-join-command", *options).stdout.strip()
 
@@ -89,21 +91,18 @@ def assert_units_work(till: Device) -> None:
 
 
 def test_an_unsuitable_machine_is_refused_and_unchanged(till: Device, dist: Path) -> None:
-    """The first command also installs the package."""
-    options = ("--packages", str(dist))
     till.run(f"systemctl stop podman.service; mkdir -p {STORE}")
     for obstacle, remedy, repair in OBSTACLES.values():
         till.run(obstacle)
-        assert remedy in till.run(join_command(till, *options), code=1)
+        assert remedy in till.run(join_command(till, dist), code=1)
         till.run(repair)
-        options = ()
     assert "encrypt" not in till.run("tune2fs -l /dev/vda").split()
     for path in (STATE, "/etc/tutti/join.toml", packages.ENCRYPTED_PODMAN_CONFIG.path):
         till.run(f"test ! -e {path}")
 
 
-def test_the_join_command_encrypts_the_mounted_root(till: Device) -> None:
-    print(till.run(f"{join_command(till)} || [ $? = {STILL_STARTING} ]"))
+def test_the_join_command_encrypts_the_mounted_root(till: Device, dist: Path) -> None:
+    print(till.run(f"{join_command(till, dist)} || [ $? = {STILL_STARTING} ]"))
     till.wait_until_ready()
     till.lab.edgectl("node", "approve", till.name)
     till.set_secret("till/marker", MARKER)
