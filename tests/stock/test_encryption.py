@@ -129,7 +129,7 @@ def test_the_raw_disk_has_no_marker_and_no_key(till: Device) -> None:
 def test_a_reboot_ends_unlocked(till: Device) -> None:
     record = read_record(till)
     boot_id = till.run(BOOT_ID)
-    till.lab.edgectl("node", "reboot", till.name, "--timeout", "15m")
+    till.lab.edgectl("node", "reboot", till.name)
     till.machine.reconnect()
     assert till.run(BOOT_ID) != boot_id
     assert read_record(till) == record
