@@ -44,6 +44,11 @@ def memfd_create(name: str) -> int:
     return call_libc("memfd_create", name.encode(), MFD_CLOEXEC)
 
 
+def syncfs(descriptor: int) -> None:
+    """Write everything in a file's file system to disk."""
+    call_libc("syncfs", descriptor)
+
+
 def call_libc(function: str, *arguments: int | bytes) -> int:
     """Call a function of the C library; raise `OSError` if its result is negative."""
     words = (ctypes.c_long(each) if isinstance(each, int) else each for each in arguments)

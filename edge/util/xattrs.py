@@ -49,15 +49,16 @@ def read(target: int | bytes, *, follow: bool = False) -> Xattrs:
     return ()
 
 
-def write(path: bytes, wanted: Xattrs) -> bool:
+def write(target: int | bytes, wanted: Xattrs) -> bool:
     """Replace an entry's unprivileged attributes; return False if the file system refuses one."""
-    present = read(path)
+    follow = isinstance(target, int)
+    present = read(target)
     for name, _ in (each for each in present if each not in wanted and is_unprivileged(each[0])):
-        os.removexattr(path, name, follow_symlinks=False)
+        os.removexattr(target, name, follow_symlinks=follow)
     is_complete = True
     for name, value in (e for e in wanted if e not in present and is_unprivileged(e[0])):
         try:
-            os.setxattr(path, name, value, follow_symlinks=False)
+            os.setxattr(target, name, value, follow_symlinks=follow)
         except OSError as error:
             if error.errno not in REFUSED_ERRNOS:
                 raise

@@ -1,11 +1,13 @@
 """Moves a file to and from a container, with `edgectl cp` or over TCP, and verifies it."""
 
 import hashlib
+import os
 import re
 import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 SINK_PORT, SOURCE_PORT = 8081, 8082
 REMOTE_FILE = "files:/tmp/blob"
@@ -20,6 +22,14 @@ entrypoint = [
 """
 TIMEOUT = 300.0
 Address = tuple[str, int]
+
+
+def write_small_files(folder: Path, count: int) -> None:
+    """Write text files of 1,200 bytes, 200 in each subfolder."""
+    for number in range(count):
+        subfolder = folder / str(number // 200)
+        subfolder.mkdir(parents=True, exist_ok=True)
+        (subfolder / f"{number}.json").write_text(os.urandom(600).hex())
 
 
 def upload(sink: Address, content: bytes) -> None:

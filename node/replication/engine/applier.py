@@ -1,6 +1,5 @@
 """Applies operations to a copy's folder. No path is ever resolved through a symbolic link."""
 
-import ctypes
 import fcntl
 import os
 import shutil
@@ -10,7 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self, assert_never
 
-from edge.util import xattrs
+from edge.util import syscalls, xattrs
 from edge.util.files import write_at
 from node.replication.engine import reading
 from node.replication.engine.operations import (
@@ -45,11 +44,14 @@ class Applier:
         self._root = os.open(folder, FOLDER_FLAGS)
         self._parent: tuple[bytes, int] = (b"", os.dup(self._root))
         self._touched: set[bytes] = set()
+        self._file: tuple[bytes, int] | None = None
+        """The last file that was changed. It stays open, because its other changes follow."""
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self._close_file()
         os.close(self._parent[1])
         os.close(self._root)
 
@@ -60,17 +62,27 @@ class Applier:
             parent = self._open_parent(folder)
             if len(self._touched) <= MAX_SINGLE_SYNCS:
                 self._touched |= {folder, operation.path}
+            if self._file and self._file[0] != operation.path:
+                self._close_file()
             match operation:
-                case Put(shape=shape):
-                    _put(parent, name, shape)
+                case Put(shape=Shape(kind="file", size=size)):
+                    os.ftruncate(self._open_file(operation.path), size)
+                case Put():
+                    self._close_file()
+                    _put(parent, name, operation.shape)
                 case Write(offset=offset, data=data):
-                    _write(parent, name, offset, data)
-                case SetAttributes(attributes=attributes):
-                    _set_attributes(parent, name, attributes, self._file_mode_mask)
+                    write_at(self._open_file(operation.path), data, offset)
+                case SetAttributes(attributes=attributes) if self._file:
+                    _set_file_attributes(self._file[1], attributes, self._file_mode_mask)
+                    self._close_file()
+                case SetAttributes():
+                    _set_attributes(parent, name, operation.attributes, self._file_mode_mask)
                 case Delete():
+                    self._close_file()
                     _remove_unless(parent, name, "")
                 case _:
                     assert_never(operation)
+        self._close_file()
 
     def set_xattrs(self, path: bytes, wanted: xattrs.Xattrs) -> bool:
         """Replace only an entry's extended attributes; return whether all could be set."""
@@ -79,18 +91,19 @@ class Applier:
 
     def reflink(self, path: bytes, source: int) -> bool:
         """Give a file the contents of an open one without copying; return whether that worked."""
-        folder, _, name = path.rpartition(b"/")
-        with _open_file(self._open_parent(folder), name) as descriptor:
-            try:
-                fcntl.ioctl(descriptor, FICLONE, source)
-            except OSError:
-                return False
+        descriptor = self._open_file(path)
+        try:
+            fcntl.ioctl(descriptor, FICLONE, source)
+        except OSError:
+            return False
+        finally:
+            self._close_file()
         return True
 
     def sync(self) -> None:
         """Make the applied operations durable."""
         if len(self._touched) > MAX_SINGLE_SYNCS:
-            _syncfs(self._root)
+            syscalls.syncfs(self._root)
             return
         for path in self._touched:
             self._sync_entry(path)
@@ -106,6 +119,26 @@ class Applier:
                 descriptor = child
             os.fsync(descriptor)
         finally:
+            os.close(descriptor)
+
+    def _open_file(self, path: bytes) -> int:
+        """Open a file for writing. If the copy used to be a volume, it may be a set-ID program."""
+        if self._file and self._file[0] == path:
+            return self._file[1]
+        self._close_file()
+        folder, _, name = path.rpartition(b"/")
+        parent = self._open_parent(folder)
+        _remove_unless(parent, name, "file")
+        descriptor = os.open(name, FILE_FLAGS, 0o600, dir_fd=parent)
+        self._file = (path, descriptor)
+        if (mode := stat.S_IMODE(os.fstat(descriptor).st_mode)) & SET_ID_BITS:
+            os.fchmod(descriptor, mode & ~SET_ID_BITS)
+        return descriptor
+
+    def _close_file(self) -> None:
+        if self._file:
+            descriptor = self._file[1]
+            self._file = None
             os.close(descriptor)
 
     def _open_parent(self, folder: bytes) -> int:
@@ -134,12 +167,7 @@ def open_folder(folder: Path) -> Iterator[int]:
 def sync_file_system(folder: Path) -> None:
     """Make everything in a folder durable, whichever process wrote it."""
     with open_folder(folder) as descriptor:
-        _syncfs(descriptor)
-
-
-def _syncfs(descriptor: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        syscalls.syncfs(descriptor)
 
 
 def _kind(parent: int, name: bytes) -> str:
@@ -158,34 +186,20 @@ def _remove_unless(parent: int, name: bytes, kept_kind: str) -> None:
         os.unlink(name, dir_fd=parent)
 
 
-@contextmanager
-def _open_file(parent: int, name: bytes) -> Iterator[int]:
-    """Open a file for writing. If the copy used to be a volume, it may be a set-ID program."""
-    descriptor = os.open(name, FILE_FLAGS, 0o600, dir_fd=parent)
-    try:
-        if (mode := stat.S_IMODE(os.fstat(descriptor).st_mode)) & SET_ID_BITS:
-            os.fchmod(descriptor, mode & ~SET_ID_BITS)
-        yield descriptor
-    finally:
-        os.close(descriptor)
-
-
 def _put(parent: int, name: bytes, shape: Shape) -> None:
     _remove_unless(parent, name, "" if shape.kind == "link" else shape.kind)
-    if shape.kind == "file":
-        with _open_file(parent, name) as descriptor:
-            os.ftruncate(descriptor, shape.size)
-    elif shape.kind == "link":
+    if shape.kind == "link":
         os.symlink(shape.target, name, dir_fd=parent)
     else:
         with suppress(FileExistsError):
             (os.mkdir if shape.kind == "folder" else os.mkfifo)(name, 0o700, dir_fd=parent)
 
 
-def _write(parent: int, name: bytes, offset: int, data: bytes) -> None:
-    _remove_unless(parent, name, "file")
-    with _open_file(parent, name) as descriptor:
-        write_at(descriptor, data, offset)
+def _set_file_attributes(descriptor: int, attributes: Attributes, mask: int) -> None:
+    os.fchown(descriptor, attributes.uid, attributes.gid)
+    xattrs.write(descriptor, attributes.extended)
+    os.fchmod(descriptor, attributes.mode & mask)
+    os.utime(descriptor, ns=(attributes.mtime_ns, attributes.mtime_ns))
 
 
 def _set_attributes(parent: int, name: bytes, attributes: Attributes, file_mask: int) -> None:

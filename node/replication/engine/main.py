@@ -50,13 +50,15 @@ from node.replication.engine.applier import Applier
 from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice, ProgressNotice
-from node.replication.engine.operations import Operation
+from node.replication.engine.operations import BATCH_MAX_BYTES, Operation
 from node.replication.engine.points import exporting, freezing, preparing
 from node.replication.engine.points.store import PointStore
 from node.replication.engine.snapshots import PauseError, SnapshotTaker
 from node.replication.engine.transfer import ReceiverState, Sender, SenderState
 from node.replication.model import problem_codes
 
+M_TRIM_THRESHOLD = -1
+M_MMAP_THRESHOLD = -3
 SYSTEMD_SOCKET = 3
 """The descriptor of the listening socket under systemd."""
 REMOTE_ERRORS = (Unreachable, WireError, ConnectionError, TimeoutError)
@@ -272,6 +274,13 @@ class JobRunner:
             self._sockets[0].send(msgspec.msgpack.encode(message))
 
 
+def _reuse_large_buffers() -> None:
+    """Keep glibc from unmapping each batch's buffers: page faults would double a sync's cost."""
+    if mallopt := getattr(ctypes.pythonapi, "mallopt", None):
+        mallopt(M_MMAP_THRESHOLD, BATCH_MAX_BYTES)
+        mallopt(M_TRIM_THRESHOLD, 4 * BATCH_MAX_BYTES)
+
+
 def _release_free_memory() -> None:
     """Return a job's buffers to the kernel. glibc keeps them; other C libraries lack this call."""
     if trim := getattr(ctypes.pythonapi, "malloc_trim", None):
@@ -308,6 +317,7 @@ def main() -> None:
     """Serve one daemon. With ``--resume``, only resume the containers that are still paused."""
     notes = Path(sys.argv[1])
     files.make_folder(notes)
+    _reuse_large_buffers()
     with (notes / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # the previous daemon's process may still be exiting
         freezer.resume_all(notes)

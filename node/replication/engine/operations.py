@@ -24,6 +24,9 @@ CHUNK_BYTES = MIB
 DIGEST_BYTES = 16
 QUICK_HASH_BITS = 64
 BATCH_MAX_BYTES = 4 * MIB
+SAMPLE_BYTES = KIB
+SAMPLE_STEP = 61 * KIB
+"""The distance between the samples of a batch. It is prime, so that they hit all parts of pages."""
 SET_ID_BITS = 0o6000
 XATTRS_MAX_BYTES = 256 * KIB
 """The most bytes of one entry's extended attributes, so that a batch keeps within its limit."""
@@ -162,8 +165,11 @@ def xattrs_size(extended: xattrs.Xattrs) -> int:
 
 
 def encode_batch(items: Sequence[Operation | ListingItem | Cut]) -> bytes:
-    """Encode and compress some items."""
-    return zlib.compress(msgspec.msgpack.encode(items), 1)
+    """Encode some items, and compress them unless samples do not shrink, as with images."""
+    data = msgspec.msgpack.encode(items)
+    sample = b"".join(data[at : at + SAMPLE_BYTES] for at in range(0, len(data), SAMPLE_STEP))
+    is_worthwhile = len(data) < 8 * SAMPLE_STEP or len(zlib.compress(sample, 1)) < 0.9 * len(sample)
+    return zlib.compress(data, 1 if is_worthwhile else 0)
 
 
 def decode_batch[ItemT](data: bytes, decoder: msgspec.msgpack.Decoder[list[ItemT]]) -> list[ItemT]:

@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from edge.errors import StoreError, TemporaryError
+from edge.util import syscalls
 from node.replication.engine import index as copy_index
 from node.replication.engine import operations, path_patterns, reading
 from node.replication.engine.index import CopyIndex, IndexEntry
@@ -34,6 +35,8 @@ SETTLE_NS = 1_000_000_000
 CLOCK_REALTIME_COARSE = 5
 """The clock of file times, which advances only every few milliseconds."""
 SETTLE_POLL_NS = 20_000_000
+FILE_SYNCS_MAX = 256
+"""A pass that reads more files syncs their file system once, instead of flushing it for each."""
 
 
 class Settler:
@@ -64,6 +67,29 @@ class Settler:
         return status
 
 
+class PageCleaner:
+    """Writes files' dirty pages, after which even a write through mmap changes a file's time."""
+
+    def __init__(self) -> None:
+        self._files = 0
+        self._synced: dict[int, tuple[int, int]] = {}
+        """File system → the wall clock and the monotonic clock just before it was synced."""
+
+    def clean(self, descriptor: int, status: os.stat_result) -> None:
+        """Sync a file, unless it has not changed since its whole file system was synced."""
+        self._files += 1
+        if self._files > FILE_SYNCS_MAX and status.st_dev not in self._synced:
+            self._synced[status.st_dev] = (time.time_ns(), time.monotonic_ns())
+            syscalls.syncfs(descriptor)
+        if status.st_dev in self._synced:
+            wall, monotonic = self._synced[status.st_dev]
+            elapsed = time.monotonic_ns() - monotonic
+            synced_at = min(wall, time.time_ns() - elapsed)  # the clock may have been set since
+            if status.st_ctime_ns < synced_at - SETTLE_NS:
+                return
+        os.fdatasync(descriptor)
+
+
 class ScanPass:
     """Compares volumes with an index, and updates the index to match what it yields."""
 
@@ -82,6 +108,7 @@ class ScanPass:
         self._keeps_set_id = keeps_set_id
         self._frozen_at = _wait_for_next_tick() if is_frozen else None
         self._settler = settler
+        self._cleaner = PageCleaner()
         self._quick_hashes: QuickHashes | None = None
         self._exclude: Sequence[str] = ()
         self._unsettled_bytes = 0
@@ -157,8 +184,7 @@ class ScanPass:
             shape = reading.shape_of(status, target)
             is_changed = False
             if is_settled and shape.size:
-                # Once its pages are clean, even a write through mmap changes the file's time.
-                os.fdatasync(descriptor)
+                self._cleaner.clean(descriptor, status)
             for operation in self._contents(descriptor, path, shape, old, is_settled=is_settled):
                 is_changed |= path in {operation.path, operation.path.rpartition(b"/")[0]}
                 yield operation

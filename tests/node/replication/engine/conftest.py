@@ -2,6 +2,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,7 +14,7 @@ from tests.support.restore_points import History, new_history
 @pytest.fixture(autouse=True)
 def without_syncfs(monkeypatch: pytest.MonkeyPatch) -> None:
     """It would wait for the writes of all other tests. The power-cut tests cover durability."""
-    monkeypatch.setattr(applier, "_syncfs", lambda _: None)
+    monkeypatch.setattr(applier, "syscalls", SimpleNamespace(syncfs=lambda _: None))
 
 
 @pytest.fixture(autouse=True)

@@ -101,6 +101,11 @@ def test_repeated_writes_to_a_mapped_page_are_found(disk_pair, is_settled):
             assert (disk_pair.receiver.copy / "mapped").read_bytes()[0] == value
 
 
+def test_writes_to_a_mapped_page_are_found_among_many_files(disk_pair, monkeypatch):
+    monkeypatch.setattr(scanner, "FILE_SYNCS_MAX", 0)
+    test_repeated_writes_to_a_mapped_page_are_found(disk_pair, is_settled=True)
+
+
 def test_writes_to_a_mapped_page_are_found_on_tmpfs():
     with (
         tempfile.TemporaryDirectory(dir="/dev/shm") as folder,
