@@ -29,6 +29,7 @@ class Inbound(Struct, frozen=True, kw_only=True):
 
     frames: tuple[bytes, ...] = ()
     last: Annotated[Counter, doc("the last frame's number; pass it as `after` next time")] = 0
+    is_wide: Annotated[bool, doc("whether the hub buffers a wide flow control window")] = False
 
 
 class Passed(Struct, frozen=True, kw_only=True):

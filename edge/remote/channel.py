@@ -4,11 +4,11 @@ Each end may send only as much as the other has granted. Consumed data is grante
 in a credit message. So a stream that is not read stops, and never fills a hub or a
 device, or delays a deployment.
 
+On a fast link, a sender uses larger chunks, and the receiver may then widen the window.
+
 Records are numbered. A duplicate is ignored, and a missing one ends the call, because a
 gap would corrupt a transferred file.
 """
-
-from collections.abc import Iterator
 
 import msgspec
 
@@ -25,14 +25,23 @@ EXTRA_CREDIT_BYTES = 96 * 1024
 
 It exceeds any credit for read data, so the two can be told apart. A hub buffers two whole windows.
 """
-CHUNK_BYTES_MAX = 16 * 1024
-"""The largest data chunk in bytes; small, so that a transfer does not delay deployments."""
+NARROW_WINDOW_BYTES = FLOW_WINDOW_BYTES + EXTRA_CREDIT_BYTES
+WIDE_WINDOW_BYTES = 4 * NARROW_WINDOW_BYTES
+"""Fills 20 Mbit/s at 150 ms. Its 14 chunks stay below the 16 that a broker sends a device ahead."""
+CHUNK_BYTES_MIN = 16 * 1024
+"""The chunk size on a slow link, and always that of release 0.6.0. Less is never split."""
+CHUNK_BYTES_MAX = 60 * 1024
+"""The chunk size on a fast link. With `CREDIT_STEP_BYTES`, it stays below `EXTRA_CREDIT_BYTES`."""
+BATCH_INTERVAL = 0.01
+"""Seconds between a transfer's credits or polls, so that on a LAN each covers several chunks."""
 CHUNK_OVERHEAD = 32
 """Extra bytes of flow control credit charged per chunk, since even empty chunks use memory."""
 SEQUENCE_NUMBER_BYTES = 8
 NONCE_PADDING = bytes(24 - 1 - SEQUENCE_NUMBER_BYTES)  # to libsodium's 24 bytes
 DATA_RECORD = b"d"
 CREDIT_RECORD = b"c"
+WIDE_CREDIT_RECORD = b"w"
+"""Has the bytes read and the extra credit as two numbers. Release 0.6.0 cannot read it."""
 FINISH_RECORD = b"f"
 END_RECORD = b"e"
 
@@ -64,12 +73,6 @@ class EndOfStream(msgspec.Struct, frozen=True):
 ChannelEvent = DataChunk | FlowCreditGranted | EndOfStream | RemoteCallResult
 
 
-def split_chunks(content: bytes) -> Iterator[bytes]:
-    """Split content into chunks; empty content yields one empty chunk."""
-    for offset in range(0, max(len(content), 1), CHUNK_BYTES_MAX):
-        yield content[offset : offset + CHUNK_BYTES_MAX]
-
-
 def flow_credit_cost(chunk: bytes) -> int:
     """Return how much flow control credit a chunk uses."""
     return len(chunk) + CHUNK_OVERHEAD
@@ -85,6 +88,9 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
     is_device: bool
     send_credit: int = FLOW_WINDOW_BYTES
     """Bytes that the peer can still accept."""
+    is_wide: bool = False
+    """Whether the peer may send `WIDE_WINDOW_BYTES` ahead."""
+    _has_large_chunks: bool = False
     _sent: int = 0
     _received: int = 0
     _granted: int = FLOW_WINDOW_BYTES
@@ -92,6 +98,21 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
     _consumed: int = 0
     """Bytes that were read here but not yet returned to the peer as flow control credit."""
     _extra_credit: int = EXTRA_CREDIT_BYTES
+
+    @property
+    def can_widen(self) -> bool:
+        """Return whether the peer has shown that its link is fast, and that it is not 0.6.0."""
+        return self._has_large_chunks and not self.is_wide
+
+    @property
+    def owes_credit(self) -> bool:
+        """Return whether a whole chunk has been read since the last credit."""
+        return self._consumed >= CHUNK_BYTES_MIN
+
+    def widen(self) -> None:
+        """Widen the peer's window with the next credit; check `can_widen` first."""
+        self.is_wide = True
+        self._extra_credit += WIDE_WINDOW_BYTES - NARROW_WINDOW_BYTES
 
     def can_send(self, chunk: bytes) -> bool:
         """Return whether flow control allows sending this chunk now."""
@@ -105,17 +126,23 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
     def mark_chunk_read(self, chunk: bytes) -> bytes:
         """Record that a chunk was read; return a flow control message if one is due, else b""."""
         self._consumed += flow_credit_cost(chunk)
-        if self._consumed < CREDIT_STEP_BYTES:
+        is_widened = self.is_wide and not self._extra_credit
+        if self._consumed < (WIDE_WINDOW_BYTES // 4 if is_widened else CREDIT_STEP_BYTES):
             return b""
         return self.encode_flow_credit()
 
     def encode_flow_credit(self) -> bytes:
         """Return an encrypted flow control message; with zero credit it is a keepalive."""
         amount = self._consumed + self._extra_credit
+        record = CREDIT_RECORD + amount.to_bytes(4)
+        if self.is_wide:
+            record = (
+                WIDE_CREDIT_RECORD + self._consumed.to_bytes(4) + self._extra_credit.to_bytes(4)
+            )
         self._extra_credit = 0
         self._consumed = 0
         self._granted += amount
-        return self.seal(CREDIT_RECORD + amount.to_bytes(4, "big"))
+        return self.seal(record)
 
     def encode_end_of_stream(self) -> bytes:
         """Return the encrypted message that no more data will be sent."""
@@ -164,11 +191,16 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
             self._granted -= flow_credit_cost(rest)
             if self._granted < 0:
                 raise WireError("cannot accept remote call data: flow control limit exceeded")
+            self._has_large_chunks |= len(rest) > CHUNK_BYTES_MIN
             return DataChunk(rest)
+        if kind == WIDE_CREDIT_RECORD:
+            read = int.from_bytes(rest[:4])
+            extra = int.from_bytes(rest[4:])
+            self.send_credit = min(self.send_credit + read + extra, WIDE_WINDOW_BYTES)
+            return FlowCreditGranted(read=read)
         if kind == CREDIT_RECORD:
             granted = int.from_bytes(rest, "big")
-            widest = FLOW_WINDOW_BYTES + EXTRA_CREDIT_BYTES
-            self.send_credit = min(self.send_credit + granted, widest)
+            self.send_credit = min(self.send_credit + granted, NARROW_WINDOW_BYTES)
             return FlowCreditGranted(read=granted % EXTRA_CREDIT_BYTES)
         return EndOfStream() if kind == FINISH_RECORD else _end(kind, rest)
 

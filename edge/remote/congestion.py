@@ -8,10 +8,14 @@ import math
 
 from msgspec import Struct
 
+from edge.remote.channel import CHUNK_BYTES_MAX, CHUNK_BYTES_MIN
+
 QUEUE_DELAY = 0.04
-"""Seconds by which a transfer may lengthen the round trip, plus the time to send one frame."""
+"""Seconds by which a transfer may lengthen the round trip, plus the time to send 16 KiB."""
 PROBE_BYTES_MAX = 1024
 """With no more than this in flight, a frame measures the round trip of the idle link."""
+CHUNKS_PER_WINDOW = 6
+"""Chunk sizes double, so up to twice as many are in flight. A broker limits their number."""
 
 
 class SentFrame(Struct, frozen=True):
@@ -28,13 +32,23 @@ class CongestionWindow(Struct, kw_only=True):
 
     minimum: int
     queue_delay: float = QUEUE_DELAY
+    idle_round_trip: float = math.inf
     _in_flight: int = 0
     _limit: float = 0.0
-    _idle_round_trip: float = math.inf
+
+    @property
+    def chunk_bytes(self) -> int:
+        """Return the size for the next chunk. Large ones cost less CPU time, but block a link."""
+        share = QUEUE_DELAY / 2 / (self.idle_round_trip + self.queue_delay)
+        wanted = self._limit * max(share, 1 / CHUNKS_PER_WINDOW)
+        sizes = (CHUNK_BYTES_MAX, CHUNK_BYTES_MAX // 2)
+        return next((size for size in sizes if size <= wanted), CHUNK_BYTES_MIN)
 
     @property
     def has_room(self) -> bool:
-        return self._in_flight < max(self._limit, self.minimum)
+        """Return whether a chunk may be sent. A large one needs room for part of itself."""
+        needed = (self.chunk_bytes - CHUNK_BYTES_MIN) // 2
+        return self._in_flight + needed < max(self._limit, self.minimum)
 
     def add(self, size: int, now: float) -> SentFrame:
         self._in_flight += size
@@ -47,11 +61,15 @@ class CongestionWindow(Struct, kw_only=True):
         """Adjust the limit to the time that a frame's acknowledgement took."""
         round_trip = now - frame.sent_at
         if frame.in_flight <= PROBE_BYTES_MAX:  # the link may have changed since the last transfer
-            self._idle_round_trip = round_trip
+            self.idle_round_trip = round_trip
             self._limit = 0.0
             return
-        self._idle_round_trip = min(self._idle_round_trip, round_trip)
-        target = self._idle_round_trip + self.queue_delay
-        # It at most doubles, because a traffic shaper lets a first burst through at once.
+        self.idle_round_trip = min(self.idle_round_trip, round_trip)
+        target = self.idle_round_trip + self.queue_delay
         estimate = frame.in_flight * target / max(round_trip, target / 2)
+        if 0 < (delay := round_trip - self.idle_round_trip) < self.queue_delay:
+            # The link has sent the frame within that delay. On a long link, this grows faster.
+            estimate = max(estimate, frame.in_flight + frame.size * (self.queue_delay / delay - 1))
+        # It at most doubles, because a traffic shaper lets a first burst through at once.
+        estimate = min(estimate, 2 * frame.in_flight)
         self._limit = estimate if round_trip > target else max(self._limit, estimate)

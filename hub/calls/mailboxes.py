@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 
 from edge.errors import RequestError
-from edge.remote import frames
+from edge.remote import channel, frames
 
 REMOTE_CALLS_MAX = 1024
 """The maximum number of remote calls (exec, logs, cp) that may be open at once.
@@ -20,6 +20,11 @@ If all their reply buffers were full, they would take 512 MiB. In normal use the
 """
 REPLY_BUFFER_MAX_BYTES = 512 * 1024
 """The size limit of one remote call's reply buffer. Flow control keeps a device below it."""
+WIDE_CALLS_MAX = 32
+WIDE_CALL_WEIGHT = channel.WIDE_WINDOW_BYTES // channel.NARROW_WINDOW_BYTES
+"""A call with a wide window takes the buffers of this many calls, and counts as that many."""
+LARGE_FRAME_BYTES = channel.CHUNK_BYTES_MAX // 2
+"""A device sends frames of this size only on a fast link."""
 REMOTE_CALL_IDLE_TIMEOUT = 90.0
 """Seconds until a remote call that `edgectl` no longer polls is closed. A poll lasts up to 60 s."""
 RECONNECT_GRACE_SECONDS = 3.0
@@ -54,20 +59,27 @@ class ReplyBuffers:
 
     def __init__(self) -> None:
         self.boxes: dict[bytes, ReplyBuffer] = {}
+        self.wide: set[bytes] = set()
+        """The calls whose client may grant the device a wide window."""
         self.to_devices: asyncio.Queue[OutgoingRemoteCallFrame] = asyncio.Queue(OUTGOING_QUEUE_MAX)
+
+    @property
+    def _free_buffers(self) -> int:
+        return REMOTE_CALLS_MAX - len(self.boxes) - (WIDE_CALL_WEIGHT - 1) * len(self.wide)
 
     def open(self, call: bytes, node: str, now: float) -> None:
         """Create a remote call's reply buffer; raise `RequestError` if too many calls are open."""
         for call_id, mailbox in list(self.boxes.items()):
             if not 0.0 <= now - mailbox.fetched_at < REMOTE_CALL_IDLE_TIMEOUT:
                 self.close_buffer(call_id)
-        if len(self.boxes) >= REMOTE_CALLS_MAX:
-            problem = f"{REMOTE_CALLS_MAX} remote calls are already open; try again later"
+        if self._free_buffers <= 0:
+            problem = f"{len(self.boxes)} remote calls are already open; try again later"
             raise RequestError(HTTPStatus.SERVICE_UNAVAILABLE, "busy", problem)
         self.boxes.setdefault(call, ReplyBuffer(node=node, opened_at=now, fetched_at=now))
 
     def close_buffer(self, call: bytes) -> None:
         """Remove a remote call's reply buffer, and wake any request that waits on it."""
+        self.wide.discard(call)
         if mailbox := self.boxes.pop(call, None):
             mailbox.has_frames.set()
 
@@ -95,7 +107,11 @@ class ReplyBuffers:
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
             return False
-        if mailbox.size + len(payload) > REPLY_BUFFER_MAX_BYTES:
+        has_room = len(self.wide) < WIDE_CALLS_MAX and self._free_buffers >= WIDE_CALL_WEIGHT
+        if len(payload) >= LARGE_FRAME_BYTES and has_room:
+            self.wide.add(call)
+        weight = WIDE_CALL_WEIGHT if call in self.wide else 1
+        if mailbox.size + len(payload) > weight * REPLY_BUFFER_MAX_BYTES:
             self.close_buffer(call)
             return False
         mailbox.waiting.append(payload)

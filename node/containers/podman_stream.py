@@ -70,7 +70,7 @@ class PodmanStream:
         """Return the next part of the response's body, or b"" at its end."""
         content = b""
         while not content and not self.exchange.is_complete:
-            content = await self._parse(self.reader.read(CHUNK_SIZE), action)
+            content = await self._parse(self.reader.read(podman_api.CHUNK_BYTES), action)
         return content
 
     async def _read_error_body(self, action: str) -> bytes:

@@ -15,6 +15,7 @@ import msgspec
 
 from edge.errors import ConfigError, RuntimeFailure
 from edge.remote.bodies import CopyFromContainerRequest, CopyToContainerRequest, ExecRequest
+from edge.remote.channel import CHUNK_BYTES_MAX
 from edge.util.text_utils import to_single_line
 from node.containers import podman_api
 from node.remote import folder_tar
@@ -99,10 +100,16 @@ async def _require_complete_copy(files: ContainerFiles, path: str, mount: Enclos
 
 
 async def send_archive(archive: AsyncGenerator[bytes], stream: CallStream) -> None:
-    """Send a tar archive to the operator."""
+    """Send a tar archive to the operator in full chunks, although Podman writes small parts."""
+    rest = b""
     async with aclosing(archive):
         async for content in archive:
-            await stream.send(content)
+            rest += content
+            if size := len(rest) - len(rest) % CHUNK_BYTES_MAX:
+                await stream.send(rest[:size])
+                rest = rest[size:]
+    if rest:
+        await stream.send(rest)
 
 
 async def copy_into_container(call: RemoteCall, stream: CallStream) -> None:

@@ -37,6 +37,8 @@ MAX_PENDING_HANDSHAKES = 64
 COMMAND_TIMEOUT = 120.0
 """Seconds to wait for the command after a handshake. The operator may have to unlock a key."""
 MAX_CALLS = 32
+MAX_WIDE_CALLS = 4
+"""The most uploads with a wide window. If their readers stall, each holds 672 KiB more."""
 CALL_ENDED_MESSAGE = "the remote call was cancelled before it finished"
 SEND_RESULT_TIMEOUT, CANCEL_TIMEOUT = 60.0, 1.0
 """Seconds allowed for sending a remote call's result: normally, and after cancellation."""
@@ -144,12 +146,15 @@ class CallDispatcher(OptionalService):
         if data is None:
             return
         del self.pending[frame.call]
-        stream = CallStream(frame.call, pending.channel, self._publisher)
+        stream = CallStream(frame.call, pending.channel, self._publisher, self._may_widen)
         active = ActiveCall(stream=stream, last_frame_at=self.clock())
         is_full = len(self.active) >= MAX_CALLS
         self.active[frame.call] = active
         work = self._run(frame.call, active, pending, b"" if is_full else data)
         active.task = self.tasks.create_task(work)
+
+    def _may_widen(self) -> bool:
+        return sum(each.stream.is_wide for each in self.active.values()) < MAX_WIDE_CALLS
 
     def _forward_frame(self, frame: RemoteCallFrame) -> None:
         active = self.active[frame.call]

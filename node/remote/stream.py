@@ -15,6 +15,8 @@ FRAMES_IN_FLIGHT_MAX = 12
 """A broker allows 20 unacknowledged messages; the rest is for heartbeats, leases and reports."""
 WINDOW_MIN_BYTES = 4096
 """Lets keystrokes and log lines go without waiting for each other."""
+KEYSTROKE_BYTES_MAX = 256
+"""A chunk up to this size does not wait for the window, which another call's transfer may fill."""
 
 
 @asynccontextmanager
@@ -42,12 +44,18 @@ class FramePublisher:
         self._acknowledged = asyncio.Event()
         self._turn = asyncio.Lock()
 
-    async def wait_for_room(self) -> None:
-        """Wait until the congestion window has room for a chunk. Calls are served in order."""
+    async def wait_for_room(self, size: int) -> int:
+        """Wait for room in the congestion window; return how many of ``size`` bytes may be sent.
+
+        Calls are served in order.
+        """
+        if size <= KEYSTROKE_BYTES_MAX and self._frames_in_flight < FRAMES_IN_FLIGHT_MAX:
+            return size
         async with self._turn:
             while not self._window.has_room or self._frames_in_flight >= FRAMES_IN_FLIGHT_MAX:
                 self._acknowledged.clear()
                 await self._acknowledged.wait()
+        return min(size, self._window.chunk_bytes)
 
     def send(self, frame: RemoteCallFrame) -> Coroutine[object, object, bool]:
         """Count a frame as in flight; return a coroutine that publishes it and reports success."""
@@ -69,7 +77,14 @@ class FramePublisher:
 class CallStream:
     """The two-way byte stream of a remote call, between its handler and the operator's client."""
 
-    def __init__(self, call: bytes, sealed: RemoteCallChannel, publisher: FramePublisher) -> None:
+    def __init__(
+        self,
+        call: bytes,
+        sealed: RemoteCallChannel,
+        publisher: FramePublisher,
+        may_widen: Callable[[], bool],
+    ) -> None:
+        """``may_widen`` returns whether the device can spare the memory for a wide window."""
         self.tasks = asyncio.TaskGroup()
         """Publishes the frames in their order. The handler must run inside this group."""
         self._call = call
@@ -78,18 +93,29 @@ class CallStream:
         self._chunks: deque[bytes | None] = deque()
         self._changed = asyncio.Event()
         self._has_lost_frame = False
+        self._may_widen = may_widen
+        self._is_returning_credit = False
+
+    @property
+    def is_wide(self) -> bool:
+        return self._channel.is_wide
 
     async def send(self, content: bytes) -> None:
-        """Send bytes as flow control allows, in chunks of at most `channel.CHUNK_BYTES_MAX`.
+        """Send bytes as flow control allows, in chunks that suit the link.
 
         Raises `Unreachable` if an earlier frame did not reach the hub, which ends the call.
         """
-        for chunk in channel.split_chunks(content):
-            await self._publisher.wait_for_room()
-            while not self._channel.can_send(chunk):
+        offset = 0
+        while True:
+            size = await self._publisher.wait_for_room(len(content) - offset)
+            chunk = content[offset : offset + size]
+            if not self._channel.can_send(chunk):
                 await self._wait_for_change()
-                await self._publisher.wait_for_room()
+                continue
             self._start_sending(self._channel.encode_chunk(chunk))
+            offset += size
+            if offset == len(content):
+                return
 
     async def take(self) -> bytes | None:
         """Return the next chunk from the operator, None when no more will come."""
@@ -99,8 +125,13 @@ class CallStream:
         if chunk is None:
             return None
         self._chunks.popleft()
+        if self._channel.can_widen and self._may_widen():
+            self._channel.widen()
         if credit := self._channel.mark_chunk_read(chunk):
             self._start_sending(credit)
+        elif self._channel.owes_credit and not self._is_returning_credit:
+            self._is_returning_credit = True
+            self.tasks.create_task(self._return_credit())
         return chunk
 
     async def send_final_result(self, result: RemoteCallResult) -> None:
@@ -128,6 +159,13 @@ class CallStream:
                 pass
         self._changed.set()
         return None
+
+    async def _return_credit(self) -> None:
+        """Return credit before a whole step is due, since the sender measures the link by it."""
+        while self._channel.owes_credit and not self._has_lost_frame:
+            self._start_sending(self._channel.encode_flow_credit())
+            await asyncio.sleep(channel.BATCH_INTERVAL)
+        self._is_returning_credit = False
 
     async def _wait_for_change(self) -> None:
         self._raise_if_broken()

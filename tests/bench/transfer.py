@@ -24,7 +24,7 @@ from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support import transfers
 from tests.support.transfers import REMOTE_FILE, SINK_PORT, SOURCE_PORT
 
-RATIO_MAX = 2.0
+RATIO_MAX = 1.3
 DELAY_MAX = 0.1
 """Seconds that a transfer may add to a probe's round trip, besides sending `QUEUED_BITS`."""
 QUEUED_BITS = 3 * 16 * 1024 * 8
@@ -36,7 +36,7 @@ type Action = Callable[[], object]
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--megabytes", type=float, default=20)
     parser.add_argument("--mbit", type=float, default=20)
-    parser.add_argument("--round-trip", type=int, default=50, help="in milliseconds")
+    parser.add_argument("--round-trip", type=int, default=150, help="in milliseconds")
 
 
 def run_benchmark(args: argparse.Namespace) -> Report:

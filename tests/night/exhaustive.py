@@ -752,7 +752,7 @@ MANAGEMENT_PARTS = {
         "the dashboard, remote access, permissions and edgectl",
         integration(
             "browser pictures host_access command_server secret_recipients read_access macos audit "
-            "dashboard_workers parallel_commands calls"
+            "dashboard_workers parallel_commands calls released_transfers"
         ),
         (
             "hub/dashboard",

@@ -26,10 +26,10 @@ def ends():
     )
 
 
-@given(st.binary(max_size=5 * channel.CHUNK_BYTES_MAX))
+@given(st.binary(max_size=channel.CHUNK_BYTES_MAX))
 def test_a_stream_arrives_complete(content):
     operator, device = ends()
-    parts = [operator.encode_chunk(each) for each in channel.split_chunks(content)]
+    parts = [operator.encode_chunk(each) for each in (content[:9], content[9:])]
     received = [device.receive(each) for each in parts]
     assert b"".join(each.content for each in received) == content
 
@@ -105,3 +105,34 @@ def test_an_unknown_or_malformed_message_ends_the_call(content):
     operator, device = ends()
     with pytest.raises(WireError):
         device.receive(operator.seal(content))
+
+
+def read_all(sender, receiver, piece):
+    """Send as much as the window allows, then read it; return the bytes sent and acknowledged."""
+    records = []
+    while sender.can_send(piece):
+        records.append(sender.encode_chunk(piece))
+    credits_due = [receiver.mark_chunk_read(receiver.receive(each).content) for each in records]
+    credits_due.append(receiver.encode_flow_credit())
+    read = sum(sender.receive(each).read for each in filter(None, credits_due))
+    return len(records) * channel.flow_credit_cost(piece), read
+
+
+def test_a_sender_of_small_chunks_keeps_the_narrow_window():
+    """It may be release 0.6.0, which cannot read a wide credit."""
+    operator, device = ends()
+    read_all(operator, device, bytes(channel.CHUNK_BYTES_MIN))
+    assert not device.can_widen
+    assert operator.send_credit == channel.NARROW_WINDOW_BYTES
+
+
+@pytest.mark.parametrize("is_wide", [False, True])
+def test_large_chunks_are_acknowledged_exactly_in_either_window(is_wide):
+    operator, device = ends()
+    for _ in range(3):
+        sent, read = read_all(operator, device, bytes(channel.CHUNK_BYTES_MAX))
+        assert sent == read
+        if is_wide and device.can_widen:
+            device.widen()
+    window = channel.WIDE_WINDOW_BYTES if is_wide else channel.NARROW_WINDOW_BYTES
+    assert operator.send_credit == window

@@ -1,14 +1,18 @@
 """Buffering of devices' replies to remote calls."""
 
+from contextlib import suppress
 from http import HTTPStatus
 
 import pytest
 
 from edge.errors import RequestError
+from edge.remote.channel import CHUNK_BYTES_MAX, WIDE_WINDOW_BYTES
 from hub.calls.mailboxes import (
     REMOTE_CALL_IDLE_TIMEOUT,
     REMOTE_CALLS_MAX,
     REPLY_BUFFER_MAX_BYTES,
+    WIDE_CALL_WEIGHT,
+    WIDE_CALLS_MAX,
     ReplyBuffers,
 )
 
@@ -67,3 +71,25 @@ def test_disconnect_closes_all_but_just_opened_calls(boxes):
     boxes.open(b"?" * 16, "n1", 9.0)
     boxes.close_device_calls("n1", 10.0)
     assert list(boxes.boxes) == [b"?" * 16]
+
+
+@pytest.mark.parametrize("count", [WIDE_CALLS_MAX * 2, REMOTE_CALLS_MAX - 5])
+def test_wide_calls_do_not_raise_the_limit_of_all_buffers(count):
+    boxes = ReplyBuffers()
+    calls = [number.to_bytes(16) for number in range(count)]
+    for call in calls:
+        boxes.open(call, "n1", 0.0)
+    for call in calls:
+        boxes.put("n1", call + bytes(CHUNK_BYTES_MAX))
+    with suppress(RequestError):
+        for number in range(count, 2 * REMOTE_CALLS_MAX):
+            boxes.open(number.to_bytes(16), "n1", 0.0)
+    assert 0 < len(boxes.wide) <= WIDE_CALLS_MAX
+    assert len(boxes.boxes) + (WIDE_CALL_WEIGHT - 1) * len(boxes.wide) == REMOTE_CALLS_MAX
+
+
+def test_a_wide_call_holds_two_wide_windows_until_it_is_closed(boxes):
+    for _ in range(2 * WIDE_WINDOW_BYTES // CHUNK_BYTES_MAX + 1):
+        assert boxes.put("n1", CALL + bytes(CHUNK_BYTES_MAX))
+    boxes.close_buffer(CALL)
+    assert not boxes.wide

@@ -9,6 +9,7 @@ import click
 
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import PortForwardRequest
+from edge.remote.channel import CHUNK_BYTES_MAX
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 from edge.tools.ctl.output import terminal
@@ -19,7 +20,6 @@ from edge.tools.ctl.remote.stream import DeviceStream
 LOOPBACK = "127.0.0.1"
 PORTS_PATTERN = re.compile(r"(?:(\d{1,5}):)?(\d{1,5})")
 PORT_MAX = 65535
-READ_SIZE = 16 * 1024  # bytes
 
 
 @click.command("port-forward")
@@ -83,6 +83,6 @@ def _serve(fleet: Fleet, node: str, body: PortForwardRequest, connection: socket
 
 def _send(connection: socket.socket, stream: DeviceStream) -> None:
     with suppress(OSError, EdgeError):
-        while content := connection.recv(READ_SIZE):
+        while content := connection.recv(CHUNK_BYTES_MAX):
             stream.send(content)
         stream.send_eof()

@@ -6,7 +6,6 @@ a symlink, and each file is renamed into place only when it is complete.
 
 import os
 import posixpath
-import shutil
 import tarfile
 import tempfile
 from collections.abc import Callable, Iterator
@@ -17,9 +16,11 @@ from tarfile import PAX_FORMAT, TarInfo
 from typing import IO, Protocol, cast
 
 from edge.errors import ConfigError, WireError
+from edge.remote.channel import CHUNK_BYTES_MAX
+from edge.tools.ctl.remote.file_batch import FileBatch
 from edge.util import xattrs
 
-BLOCK_SIZE = 16 * 1024
+BLOCK_SIZE = CHUNK_BYTES_MAX
 ARCHIVE_MODE = 0o600  # it may hold a whole database
 END_MARKER = bytes(2 * tarfile.BLOCKSIZE)
 PLACEHOLDER_FOLDER_NAME = "…"
@@ -136,9 +137,12 @@ def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
     """Extract the stream to ``target``; yield a message for each skipped entry."""
     try:
         file = cast("IO[bytes]", StreamFile(stream))
-        with tarfile.open(fileobj=file, mode="r|", bufsize=BLOCK_SIZE) as archive:
+        with (
+            tarfile.open(fileobj=file, mode="r|", bufsize=BLOCK_SIZE) as archive,
+            FileBatch() as batch,
+        ):
             for member in _rooted_members(archive):
-                yield from _write(archive, member, target)
+                yield from _write(archive, member, target, batch)
     except tarfile.TarError as error:
         raise WireError(f"cannot read the archive from the device: {error}") from error
     except OSError as error:
@@ -206,7 +210,7 @@ def save(stream: ByteStream, target: Path) -> None:
     try:
         if target.exists() and not target.is_file():  # the rename would replace a pipe or device
             raise ConfigError(f"cannot write {target}: it is not a regular file")
-        with _open_atomically(target, ARCHIVE_MODE) as file:
+        with FileBatch() as batch, batch.create(target, ARCHIVE_MODE) as file:
             receive(stream, file.write)
     except OSError as error:
         raise ConfigError(f"cannot write {target}: {error.strerror or error}") from error
@@ -287,11 +291,16 @@ def _filter_member(skipped: list[str], member: TarInfo, *, keeps_owner: bool) ->
         return None
     if not keeps_owner:
         member.uid = member.gid = 0
+        member.mtime = int(member.mtime)  # a fraction needs another 1 KiB of headers
     member.uname = member.gname = ""
     return member
 
 
-def _write(archive: tarfile.TarFile, member: TarInfo, target: Path) -> Iterator[str]:
+def _write(
+    archive: tarfile.TarFile, member: TarInfo, target: Path, batch: FileBatch
+) -> Iterator[str]:
+    if member.islnk() or member.issym():
+        batch.commit()  # a link may need or replace an earlier file
     path = _safe_path(target, member.name)
     if member.isdir():
         # Keep the mode: a database rejects restored folders that others can read.
@@ -299,14 +308,14 @@ def _write(archive: tarfile.TarFile, member: TarInfo, target: Path) -> Iterator[
     elif member.isreg():
         content = archive.extractfile(member)
         assert content is not None  # noqa: S101 - a regular file has some
-        _write_atomically(content, path, member.mode)
+        batch.copy(content, path, member.mode)
     elif member.islnk():
         source = _safe_path(target, member.linkname)
         if source.is_symlink() or not source.is_file():
             yield f"{member.name}: it is a hard link to something outside the copy"
             return
         with os.fdopen(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb") as content:
-            _write_atomically(content, path, member.mode)
+            batch.copy(content, path, member.mode)
     elif member.issym() and _stays_inside(member.linkname, path.relative_to(target)):
         path.unlink(missing_ok=True)
         path.symlink_to(member.linkname)
@@ -320,11 +329,12 @@ def _safe_path(target: Path, name: str) -> Path:
     first, *rest = posixpath.normpath(name.strip("/")).split("/")
     if ".." in {first, *rest}:
         raise WireError(f"cannot write {name!r}: it is outside the target folder")
-    path = target.joinpath(*rest)
-    parents = [each for each in path.parents if each.is_relative_to(target)]
-    if any(each.is_symlink() for each in parents):
-        raise WireError(f"cannot write {name!r}: its path contains a symlink")
-    return path
+    path = str(target)
+    for step in rest:
+        if os.path.islink(path):  # noqa: PTH114 - `Path` is slow, and this runs for each file
+            raise WireError(f"cannot write {name!r}: its path contains a symlink")
+        path += f"/{step}"
+    return Path(path)
 
 
 def _stays_inside(destination: str, link: Path) -> bool:
@@ -337,24 +347,3 @@ def _stays_inside(destination: str, link: Path) -> bool:
     climbs = steps.count("..")
     is_relative = not destination.startswith("/")
     return is_relative and ".." not in steps[climbs:] and climbs < len(link.parts)
-
-
-def _write_atomically(content: IO[bytes], path: Path, mode: int) -> None:
-    with _open_atomically(path, mode) as file:
-        shutil.copyfileobj(content, file)
-
-
-@contextmanager
-def _open_atomically(path: Path, mode: int) -> Iterator[IO[bytes]]:
-    """Yield a temporary file; unless the block fails, sync it and rename it into place."""
-    descriptor, name = tempfile.mkstemp(prefix=".tutti-cp-", dir=path.parent)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            yield file
-            os.fchmod(file.fileno(), mode & 0o777)
-            file.flush()
-            os.fsync(file.fileno())
-        Path(name).replace(path)
-    except BaseException:
-        Path(name).unlink()
-        raise

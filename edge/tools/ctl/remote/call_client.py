@@ -72,7 +72,9 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     transport = _new_transport(fleet, node)
     try:
         _send_hello(fleet, transport, ephemeral, *audit.summarise_call(name, arguments))
+        sent_at = time.monotonic() - transport.round_trip
         answer = _await_handshake(transport)
+        transport.device_round_trip = time.monotonic() - sent_at
     except CommandExit as error:
         transport.close_sender()
         transport.close_receiver()

@@ -4,11 +4,13 @@ One background thread polls the hub for incoming frames, and another posts the o
 batches. The hub only relays the frames, and cannot decrypt them.
 """
 
+import math
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
+from itertools import accumulate
 from typing import Self
 
 from edge.api.calls import FRAMES_MAX
@@ -32,6 +34,8 @@ says so in reply to a keepalive.
 """
 CLOSE_TIMEOUT = 2.0
 """Seconds to wait for the device to confirm that the call is closed."""
+BATCH_BYTES_MAX = 368 * 1024
+"""The most bytes of frames in one request. The hub accepts 512 KiB of base64."""
 PERMISSION_DENIED_REASONS = frozenset({"out-of-scope", "not-authorised", "expired-key"})
 
 
@@ -47,6 +51,10 @@ class HubFrameTransport:
         self._after = 0
         self.round_trip = 0.0
         """Seconds that the last `send` took."""
+        self.device_round_trip = math.inf
+        """Seconds that the handshake with the device took."""
+        self.is_wide = False
+        """Whether the hub has room for a wide window of the device's frames."""
 
     def send(self, kind: int, content: bytes, audit_record: bytes = b"") -> None:
         """Send one frame."""
@@ -69,6 +77,7 @@ class HubFrameTransport:
         except RequestError as error:
             raise _call_error(self.node, error) from error
         self._after = inbound.last
+        self.is_wide |= inbound.is_wide
         return tuple(map(frames.decode, inbound.frames))
 
     def close_sender(self) -> None:
@@ -94,7 +103,9 @@ class DeviceStream:
         self._unread: deque[SentFrame] = deque()
         # A chunk and its credit may each have to wait for an earlier request to the hub.
         self._window = CongestionWindow(
-            minimum=channel.CREDIT_STEP_BYTES, queue_delay=QUEUE_DELAY + 2 * transport.round_trip
+            minimum=channel.CREDIT_STEP_BYTES + channel.CHUNK_BYTES_MIN,
+            queue_delay=QUEUE_DELAY + 2 * transport.round_trip,
+            idle_round_trip=transport.device_round_trip,
         )
         self._changed = threading.Condition()
         self._keepalive_at = time.monotonic() + FIRST_KEEPALIVE_DELAY
@@ -128,15 +139,20 @@ class DeviceStream:
 
     def send(self, content: bytes) -> None:
         """Send bytes when flow control allows; raise if the remote call has ended."""
-        for chunk in channel.split_chunks(content):
-            with self._changed:
-                self._changed.wait_for(partial(self._is_writable, chunk))
-                if self.has_ended:
-                    self._raise_error()
-                    return
+        offset = 0
+        with self._changed:
+            while not self.has_ended:
+                chunk = content[offset : offset + self._window.chunk_bytes]
+                if not (self._window.has_room and self._channel.can_send(chunk)):
+                    self._changed.wait()
+                    continue
                 cost = channel.flow_credit_cost(chunk)
                 self._unread.append(self._window.add(cost, time.monotonic()))
                 self._enqueue(partial(self._channel.encode_chunk, chunk))
+                offset += len(chunk)
+                if offset == len(content):
+                    return
+        self._raise_error()
 
     def take(self, within: float | None = None) -> bytes | None:
         """Return the next chunk, or None after a clean end.
@@ -180,10 +196,6 @@ class DeviceStream:
             self._enqueue(lambda: self._channel.encode_call_result(RemoteCallResult()))
             self._changed.wait_for(lambda: self.has_ended or not self._outbox)
         self._receiver.join(CLOSE_TIMEOUT)
-
-    def _is_writable(self, chunk: bytes) -> bool:
-        """Return whether `send` would not block."""
-        return self.has_ended or (self._window.has_room and self._channel.can_send(chunk))
 
     def _enqueue(self, encode: Callable[[], bytes]) -> None:
         """Queue the record that ``encode`` returns, if any; the lock keeps records in order."""
@@ -234,7 +246,8 @@ class DeviceStream:
             self._changed.wait_for(lambda: self._outbox or self.has_ended)
             if self.has_ended:
                 return
-            batch = self._outbox[:FRAMES_MAX]
+            totals = accumulate(map(len, self._outbox[:FRAMES_MAX]))
+            batch = self._outbox[: sum(total <= BATCH_BYTES_MAX for total in totals)]
         self._transport.send_batch(frames.ENCRYPTED_FRAME, batch)
         with self._changed:
             del self._outbox[: len(batch)]
@@ -245,8 +258,11 @@ class DeviceStream:
         if left <= 0:
             self._keepalive_at = time.monotonic() + KEEPALIVE_INTERVAL
             self._enqueue(self._channel.encode_flow_credit)
-        for frame in self._transport.receive(min(max(left, 0.0), POLL_TIMEOUT)):
+        received = self._transport.receive(min(max(left, 0.0), POLL_TIMEOUT))
+        for frame in received:
             self._handle_frame(frame)
+        if received and len(received[-1].content) > channel.CHUNK_BYTES_MAX:
+            time.sleep(channel.BATCH_INTERVAL)  # a full chunk, so more are likely to follow
 
     def _handle_frame(self, frame: RemoteCallFrame) -> None:
         if frame.kind == frames.UNKNOWN_CALL_FRAME:
@@ -258,6 +274,8 @@ class DeviceStream:
             message = self._channel.receive(frame.content)
             if isinstance(message, DataChunk):
                 self._chunks.append(message.content)
+                if self._channel.can_widen and self._transport.is_wide:
+                    self._channel.widen()
             elif isinstance(message, RemoteCallResult):
                 self._end = message
             elif isinstance(message, FlowCreditGranted):

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from edge.errors import ConfigError, WireError
-from edge.tools.ctl.remote import archive
+from edge.tools.ctl.remote import archive, file_batch
 
 
 class LoopbackStream:
@@ -103,7 +103,7 @@ def test_skips_special_files_in_both_directions(tmp_path):
 
 def test_truncated_archive_leaves_no_partial_file(tmp_path):
     stream = LoopbackStream()
-    (tmp_path / "a").write_bytes(os.urandom(100_000))
+    (tmp_path / "a").write_bytes(os.urandom(3 * archive.BLOCK_SIZE))
     archive.pack(tmp_path / "a", "a", stream)
     stream.waiting = deque(list(stream.waiting)[:2])
     with pytest.raises((WireError, ConfigError)):
@@ -262,3 +262,24 @@ def test_a_download_is_not_merged_through_a_symlink(tmp_path):
     with pytest.raises(ConfigError):
         archive.unpack_complete(packed(*FOLDER, *inner), tmp_path / "copy")
     assert {each.name for each in tmp_path.rglob("*")} == {"copy", "elsewhere", "inner"}
+
+
+@pytest.mark.parametrize("count", [1, file_batch.FILES_MAX])
+def test_files_appear_only_after_they_are_synced(tmp_path, monkeypatch, count):
+    def fail(_descriptor):
+        assert not list(tmp_path.glob("[0-9]*"))
+        raise OSError("the disk has failed")
+
+    def write():
+        with file_batch.FileBatch() as batch:
+            for number in range(count):
+                batch.copy(io.BytesIO(b"x"), tmp_path / str(number), 0o600)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "fsync", fail)
+        patch.setattr(file_batch.syscalls, "syncfs", fail)
+        with pytest.raises(OSError, match="has failed"):
+            write()
+    assert not list(tmp_path.iterdir())
+    write()
+    assert [each.read_bytes() for each in tmp_path.iterdir()] == [b"x"] * count

@@ -37,7 +37,9 @@ def test_the_note_replaces_the_advice_to_try_again():
         raise CommandExit(ExitCode.UNREACHABLE, "the device has reconnected; try again")
 
     closing = dict.fromkeys(("close_sender", "close_receiver"), lambda: None)
-    transport = SimpleNamespace(node="n1", round_trip=0.0, receive=receive, **closing)
+    transport = SimpleNamespace(
+        node="n1", round_trip=0.0, device_round_trip=0.0, receive=receive, **closing
+    )
     stream = DeviceStream(None, transport)
     stream.if_interrupted = "it may go on"
     with pytest.raises(CommandExit, match=r"reconnected; it may go on$") as caught:

@@ -1,0 +1,75 @@
+"""Writes downloaded files under temporary names, and renames them once they are on disk."""
+
+import os
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import IO, Self
+
+from edge.util import syscalls
+from edge.util.units import MIB
+
+FILES_MAX = 128
+"""Each stays open until it is synced, and macOS allows a process 256 open files."""
+BYTES_MAX = 8 * MIB
+SINGLE_SYNCS_MAX = 32
+"""With more files than this, syncing their whole file system is faster."""
+
+
+class FileBatch:
+    """Files that share one flush of the disk. If its block fails, the last files never appear."""
+
+    def __init__(self) -> None:
+        self._files: list[tuple[int, str, Path]] = []
+        """The descriptor, temporary name and target of each file."""
+        self._size = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        try:
+            if error is None:
+                self.commit()
+        finally:
+            for _, name, _ in self._files:
+                with suppress(OSError):  # it may have been renamed
+                    Path(name).unlink()
+            self._close_files()
+
+    @contextmanager
+    def create(self, path: Path, mode: int) -> Iterator[IO[bytes]]:
+        """Yield a file that appears at ``path`` with the next `commit`."""
+        descriptor, name = tempfile.mkstemp(prefix=".tutti-cp-", dir=path.parent)
+        self._files.append((descriptor, name, path))
+        with os.fdopen(descriptor, "wb", closefd=False) as file:
+            yield file
+            self._size += file.tell()
+        os.fchmod(descriptor, mode & 0o777)
+        if len(self._files) >= FILES_MAX or self._size >= BYTES_MAX:
+            self.commit()
+
+    def copy(self, content: IO[bytes], path: Path, mode: int) -> None:
+        with self.create(path, mode) as file:
+            shutil.copyfileobj(content, file)
+
+    def commit(self) -> None:
+        """Sync the files, and then rename them."""
+        if sys.platform == "linux" and len(self._files) > SINGLE_SYNCS_MAX:
+            file_systems = {os.fstat(each).st_dev: each for each, _, _ in self._files}
+            for descriptor in file_systems.values():
+                syscalls.syncfs(descriptor)
+        else:
+            for descriptor, _, _ in self._files:
+                os.fsync(descriptor)
+        for _, name, path in self._files:
+            os.replace(name, path)  # noqa: PTH105 - `Path` is slow, and this runs for each file
+        self._close_files()
+
+    def _close_files(self) -> None:
+        self._size = 0
+        while self._files:
+            os.close(self._files.pop()[0])
