@@ -22,7 +22,7 @@ SIZE = 5_000_000
 FILES = 300
 
 
-def check_transfers(lab, edgectl):
+def check_transfers(lab, edgectl, folder="files:/tmp/tree"):
     options = {"cwd": lab.folder, "env": lab.environment, "text": True}
     content = os.urandom(SIZE)
     (lab.folder / "blob").write_bytes(content)
@@ -31,7 +31,7 @@ def check_transfers(lab, edgectl):
         ("blob", REMOTE_FILE),
         (REMOTE_FILE, "copy"),
         ("tree", "files:/tmp"),
-        ("files:/tmp/tree/.", "tree-copy"),
+        (folder, "tree-copy"),
     ):
         subprocess.run((*edgectl, "cp", *paths), check=True, timeout=transfers.TIMEOUT, **options)
     assert (lab.folder / "copy").read_bytes() == content
@@ -44,14 +44,19 @@ def check_transfers(lab, edgectl):
             move(address, content)
 
 
-def test_transfers_with_the_released_edgectl_and_with_a_released_device(tmp_path):
+def test_transfers_between_all_releases_and_on_a_long_link(tmp_path):
     with labs.lab(tmp_path, "--nodes", "1") as lab:
         mixed = Mixed(lab=lab, old=released_source.cached(RELEASE_0_6))
         mixed.before("deploy", lab.manifest("files", transfers.MANIFEST), "--yes")
         check_transfers(lab, released_source.edgectl(RELEASE_0_6))
+        current = (str(Path(sys.prefix, "bin", "edgectl")),)
+        check_transfers(lab, current, "files:/tmp/tree/.")
+        lab.lab("delay", "n1", "75ms")
+        check_transfers(lab, current)
+        lab.lab("heal", "n1")
         mixed.downgrade("n1")
         labs.wait(lambda: lab.rows("get", "nodes")[0]["version"] == "0.6.0", "the old daemon")
-        check_transfers(lab, (str(Path(sys.prefix, "bin", "edgectl")),))
+        check_transfers(lab, current)
 
 
 @pytest.mark.parametrize("released", ["sender", "receiver"])

@@ -143,6 +143,8 @@ def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[DeviceStr
 def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
     name = PurePosixPath(posixpath.normpath(path)).name or PurePosixPath(remote).name
     destination = target / name if target.is_dir() else target
+    if path.endswith(FOLDER_CONTENTS_SUFFIXES):  # Podman's archive would have no top folder
+        path = str(PurePosixPath(path))
     stream, remote_name = _call(fleet, remote, path, is_in=False)
     with stream:
         for skipped in archive.unpack(stream, destination):
