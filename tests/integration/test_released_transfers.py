@@ -55,7 +55,7 @@ def test_transfers_between_all_releases_and_on_a_long_link(tmp_path):
         check_transfers(lab, current)
         lab.lab("heal", "n1")
         mixed.downgrade("n1")
-        labs.wait(lambda: lab.rows("get", "nodes")[0]["version"] == "0.6.0", "the old daemon")
+        labs.wait(lambda: "0.6.0" in lab.edgectl("get", "nodes").stdout, "the old daemon")
         check_transfers(lab, current)
 
 
