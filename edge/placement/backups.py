@@ -18,13 +18,17 @@ def password_secrets(deployment: str, workloads: Iterable[Workload]) -> set[str]
     return {f"{deployment}/{each.backup.password_secret}" for each in workloads if each.backup}
 
 
-def access_settings(backup: Backup) -> object:
+def access_settings(backup: Backup, site: str, node: str) -> object:
     """Return the settings that a device needs to open a backup repository, as one opaque value.
 
     `edgectl` compares this value between revisions, to find the repositories to test again.
     """
     password = (backup.password_secret, backup.secrets_per)
-    return backup.repository, password, backup.env, backup.secrets, backup.files, backup.calls
+    tables = backup.value_tables
+    by_node = {key: each.node[node] for key, each in tables.items() if node in each.node}
+    values = substitution.site_texts(tables, site) | by_node
+    login = (backup.env, backup.secrets, backup.files)
+    return backup.repository, values, password, login, backup.calls
 
 
 def find_owner(unit: Iterable[Workload]) -> Workload | None:

@@ -7,7 +7,7 @@ from edge.tools.sim.device import restic
 from node.backup.failures import BackupError
 from tests.sim import commands
 from tests.sim.canaries import NEW
-from tests.sim.commands import SERVICE, deploy, run
+from tests.sim.commands import SERVICE, deploy, last_output, run
 from tests.sim.sites import output_of
 
 pytestmark = pytest.mark.long
@@ -47,3 +47,19 @@ def test_a_site_that_cannot_look_for_its_backup_takes_the_repair(world, monkeypa
     assert deploy(world, shop("broken", {}), "--timeout", "30s", **settings) != ExitCode.OK
     code = deploy(world, shop("repaired", edit), "--timeout", "120s", **settings)
     assert code == ExitCode.OK, output_of(world, "ps shop")
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True, ids=[""])
+def test_a_value_that_changes_a_repository_is_treated_like_a_new_address(world):
+    def deploy_with(path_at_b: str) -> str:
+        values = {"path": "main", "site": {"b": {"path": path_at_b}}}
+        assert deploy(world, {"db": shop("@{path}", {})["db"]}, values=values) == ExitCode.OK
+        return last_output(world)
+
+    assert run(world, "secret generate shop/key") == ExitCode.OK
+    deploy_with("first")
+    output = deploy_with("second")
+    assert "no backups are copied" in output
+    (tested,) = (line for line in output.splitlines() if "the backup repository of" in line)
+    assert "~a" not in tested
+    assert "n1" not in tested

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment, Document, Secret
-from edge.model import conditions
+from edge.model import Backup, conditions
 from edge.placement import backups
 from edge.secrets import secret_values
 from edge.tools.ctl.fleet.fleet import Fleet
@@ -32,18 +32,13 @@ def check_repositories(
     devices are asked, to keep the command short.
     """
     earlier = before.workloads if before else ()
-    known = [backups.access_settings(each.backup) for each in earlier if each.backup]
-    changed = {
-        each.name
-        for each in deployment.workloads
-        if each.backup and backups.access_settings(each.backup) not in known
-    }
+    known = [each.backup for each in earlier if each.backup]
     sent = _versions_by_recipient(submitted)
     untested = []
     for replica in backup_calls.find_replicas([deployment], [row for row in rows if row.node]):
         versions = sent.get(fleet.ledger.names.get(replica.row.node, ""), {})
         secrets = _used_by_backups(deployment, replica.row.workload, versions)
-        if not (secrets or replica.row.workload in changed):
+        if not (secrets or _has_new_settings(deployment, replica.row, known)):
             continue
         # After an edit, a reported problem may still be that of the earlier settings.
         if not known and (problem := _reported_problem(replica.row)):
@@ -65,6 +60,12 @@ def check_repositories(
             yield f"{outcome.replica.title}: its backup repository is ready"
     if skipped := len(untested) - len(asked):
         yield f"note: the backup repository of {pluralise(skipped, 'replica')} is untested; {LATER}"
+
+
+def _has_new_settings(deployment: Deployment, row: ReplicaRow, known: Iterable[Backup]) -> bool:
+    backup = deployment.workloads_by_name[row.workload].backup
+    earlier = (backups.access_settings(each, row.site, row.node) for each in known)
+    return backup is not None and backups.access_settings(backup, row.site, row.node) not in earlier
 
 
 def _versions_by_recipient(documents: Iterable[Document]) -> dict[str, dict[str, int]]:

@@ -97,7 +97,8 @@ def _repository_warnings(inputs: ImpactInput, owner: Workload, backup: Backup) -
         advice = f'write {name} = {{ per = "site" }} under [secret]'
         yield f"all sites share one backup password, so a stolen device exposes them all; {advice}"
     previous = [each.backup for each in inputs.old_workloads.values() if each.backup]
-    if previous and all(each.repository != backup.repository for each in previous):
+    is_renamed = all(each.repository != backup.repository for each in previous)
+    if previous and (is_renamed or _has_new_address(inputs, owner)):
         effect = "no backups are copied, and an unused address gets an empty repository"
         yield f"its backup repository changes; {effect}"
     elif previous and _access(backup) not in map(_access, previous):
@@ -112,6 +113,21 @@ def _repository_warnings(inputs: ImpactInput, owner: Workload, backup: Backup) -
         if address == backups.repository_on_device(owner, node):
             yield f"{slot} already backs up to {address}; give each its own repository"
             return
+
+
+def _has_new_address(inputs: ImpactInput, owner: Workload) -> bool:
+    """Return whether a changed value gives one of the devices another repository."""
+    old = inputs.old_workloads.get(owner.name)
+    if not (old and old.backup and owner.backup):
+        return False
+    if old.backup.value_tables == owner.backup.value_tables:
+        return False
+    return any(
+        backups.repository_on_device(old, node) != backups.repository_on_device(owner, node)
+        for node in inputs.nodes.values()
+        if _may_run_at(owner, node)
+        and not any(backups.missing_placeholder(each, node) for each in (old, owner))
+    )
 
 
 def _may_run_at(owner: Workload, node: NodeView) -> bool:
