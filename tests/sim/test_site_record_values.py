@@ -15,6 +15,7 @@ from edge.tools.sim.operator import DEPLOY_TIME
 from edge.tools.sim.scenario.scenario import Scenario
 from edge.tools.sim.simulation import Simulation, simulation_with_files
 from hub.fleet.devices import ReceivedReport
+from tests.sim.closing import Pager
 from tests.sim.combined import diagnosis, edgectl
 from tests.sim.combined.facts import Facts
 from tests.sim.commands import (
@@ -28,7 +29,6 @@ from tests.sim.commands import (
     write,
 )
 from tests.sim.sites import output_of
-from tests.sim.test_opening_hours import Pager
 
 pytestmark = pytest.mark.long
 PER_SITE = SERVICE | {"every": "site"}

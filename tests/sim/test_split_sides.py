@@ -126,7 +126,7 @@ def test_former_primary_that_boots_first_does_not_roll_the_data_back(
         monkeypatch.setattr(runtime, name, (stop_seconds, stop_seconds))
     cuts = (fault("kill", "n1@40s-100s"), fault("kill", "n2@90s-130s"))
     simulation = site(*cuts, parse_link_cut("hub@30s", NODES), seed=seed).run(125.0)
-    assert writer(simulation) == "n1"
+    assert not any(each.is_running and each.volumes for each in simulation.container_runs)
     sold = rows_on(simulation, "n2")
     simulation.run(170.0)
     assert sold <= rows_on(simulation, writer(simulation))

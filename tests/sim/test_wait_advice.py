@@ -10,8 +10,7 @@ import pytest
 from edge.tools.ctl.output.exits import ExitCode
 from edge.util.units import MINUTE
 from tests.sim import commands
-from tests.sim.commands import ROLLOUT, SERVICE, deploy, last_output, run, write
-from tests.sim.test_opening_hours import (
+from tests.sim.closing import (
     DB,
     FILES,
     NEW,
@@ -24,6 +23,7 @@ from tests.sim.test_opening_hours import (
     shut_down,
     three_sites,
 )
+from tests.sim.commands import ROLLOUT, SERVICE, deploy, last_output, run, write
 
 world = commands.world
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]

@@ -88,8 +88,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         announced = self.announcements_about(spec, {owner, record.peer if record else ""})
         peers = [self._peer_data(spec, each, reachable) for each in announced]
         unseen = (each for each in view.peers.values() if each.state == "unknown")
-        nodes = self.failover.nodes.items()
-        leaving_data = frozenset(k for k, v in nodes if volumes.may_leave_data_behind(v))
+        leaving_data = self._devices_that_may_leave_data()
         return UnitInput(
             me=ledger.me,
             now=self.now,
@@ -137,6 +136,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             local_interval=self._local_interval(spec),
             backup=self._backup(spec),
         )
+
+    def _devices_that_may_leave_data(self) -> frozenset[str]:
+        nodes = self.failover.nodes.items()
+        return frozenset(k for k, v in nodes if volumes.may_leave_data_behind(v))
 
     def _with_leader(self, inputs: UnitInput, spec: UnitSpec) -> UnitInput:
         ledger = self.agent.ledger
