@@ -163,16 +163,18 @@ def test_a_reboot_waits_until_an_unlocker_is_online(site):
     exchange = Exchange(Settings(state=machine.state, run=machine.run / "node"))
     exchange.updater_folder.mkdir(exist_ok=True)
     exchange.write_record(Record(system="package"))  # a lab has no updater
-    site.move("10.0.0.9", "n1")  # like a load balancer in front of the hub
-    site.fleet.restart("n1")
-    site.wait_for("n1", hub_problem=Reason.PRIVATE_ADDRESS)
-    assert "hub" not in site.unlockers("n1")
+    site.hardware.split(["n1"], ["n2", "n3"])
+    site.move("10.0.0.9", "n1")  # like a new load balancer in front of the hub
 
     outputs = []
     command = ("node", "reboot", "n1")
-    reboot = threading.Thread(target=lambda: outputs.append(site.lab.edgectl(*command, code=None)))
+    reboot = threading.Thread(
+        target=lambda: outputs.append(site.lab.edgectl(*command, code=None)), daemon=True
+    )
     reboot.start()
-    time.sleep(4 * ASKING_TIME)
+    site.wait_for("n1", hub_problem=Reason.PRIVATE_ADDRESS)
+    assert "hub" not in site.unlockers("n1")
+    time.sleep(ASKING_TIME)
     assert not exchange.request_file.exists()
     site.move(SHOP, "n1")
     site.hardware.end_split()

@@ -63,7 +63,8 @@ def test_a_stolen_device_cannot_lock_out_the_site_where_it_connects(sites):
     sites.power_cycle("n1")
     sites.wait_for("n1", is_locked=False, has_hub=True)
     sites.move(ELSEWHERE, "n2")
-    sites.power_cycle("n2")
+    sites.hardware.power_off("n2")
+    sites.fleet.boot("n2")  # so that the lab can restart its daemon
     sites.wait_for("n2", is_locked=False, has_hub=True)
 
 
