@@ -1,5 +1,6 @@
 """Who unlocks a site with the default encryption. The tests share a lab, and run in order."""
 
+import json
 import shutil
 import subprocess
 import sys
@@ -11,7 +12,6 @@ import pytest
 
 from edge.encryption.reasons import Reason
 from edge.encryption.unlockers import ROOT_KEY_NAME
-from hub.keys import identity as hub_identity
 from hub.keys import retired_keys
 from node.encryption import disk_key, folders
 from node.settings import Settings
@@ -201,13 +201,12 @@ def test_an_enrolment_survives_a_power_cut_after_each_step(site):
     site.move(SHOP, "n4")
     machine = site.hardware.layout.machine("n4")
     join = machine.podman_config_dir / "join.toml"
-    join.parent.mkdir(parents=True, exist_ok=True)
+    site.controller.boot("n4")  # mounts its disk
     site.lab.edgectl("token", "create", "--site=lab", "--encrypt", f"--file={join}")
     (python, _, _, *arguments), variables = site.fleet.daemon_command_and_env("n4")
     environment = labs.python_environment() | variables
     environment["EDGE_NODE_CONTAINERS"] = str(machine.podman_storage_dir)
     for step in ("keys.json", *folders.SLOTS_FILES[:1], "certificate.pem"):
-        site.controller.boot("n4")
         prefix = (*site.controller.machine_exec_prefix("n4"), python)
         prepare = ("-m", "node.cli", "prepare-disk", f"--state={machine.state}", f"--join={join}")
         subprocess.run([*prefix, *prepare], env=environment, check=True)
@@ -217,8 +216,9 @@ def test_an_enrolment_survives_a_power_cut_after_each_step(site):
         )
         assert enrolment.returncode == 99, step
         site.controller.kill("n4")
+        site.controller.boot("n4")
     assert not site.has_key("n4")
-    site.fleet.boot("n4")
+    site.fleet.start("n4")
     site.wait_for("n4", is_locked=False, has_hub=True)
 
 
@@ -247,10 +247,9 @@ def test_a_site_that_was_off_during_a_rekey_unlocks_from_the_restored_hub(site):
     lab.run("hub", f"edge-hub rekey --yes && edge-hub backup {backup}")
     shutil.move(state, lab.folder / "lost-hub")
     lab.run("hub", f"edge-hub restore {backup}")
-    site.fleet.start("hub")
-    fingerprint = hub_identity.server_cert_fingerprint(hub_identity.load(state))
-    adopt = ("hub", "adopt", site.fleet.hub_url, "--fingerprint", fingerprint)
-    wait(lambda: lab.edgectl(*adopt, code=None).returncode == 0, "the adoption", every=2)
+    site.fleet.restart("hub")  # waits until it listens
+    fingerprint = json.loads(lab.run("hub", "edge-hub status -o json || true"))["fingerprint"]
+    lab.edgectl("hub", "adopt", site.fleet.hub_url, "--fingerprint", fingerprint)
 
     site.power_on("n1")
     site.wait_for("n1", is_locked=False, has_hub=True)
