@@ -122,9 +122,9 @@ def test_night_raises_no_alert_and_loses_nothing(database: LoadedDatabase, night
     booted_at = time.monotonic()
     database.wait_for_commit()
     print(f"the client writes {time.monotonic() - booted_at:.0f} s after the last boot")
+    roles(database)  # the second device may still be booting
     assert not database.missing_rows()
-    wait(lambda: lab.edgectl("status", code=None).returncode == 0, "health", within=120, every=2)
-    assert len(database.volumes()) == 2, "there is a diverged volume"
+    assert sorted(state for _, state in database.volumes()) == ["copy", "in-use"]
     assert not raised_alerts(lab, evening)
 
 
