@@ -13,6 +13,7 @@ from node.device.device import KEYS_FILE
 from node.encryption import disk_key, folders
 from tests.support import labs, manual_node
 from tests.support.labs import wait
+from tests.support.leak_search import contains_secret
 from tests.support.raw_disks import find_on_raw_disk, read_decisions, settings_of
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -26,6 +27,7 @@ require = {{ {label} }}
 volumes = ["data:/d"]
 replicate = {{ every = "10s", copies = {copies} }}
 secrets = {{ password = "/run/secrets/password" }}
+failover = "none"
 telemetry = true
 stop_after = "1s"
 command = ["sh", "-c", "m=marker; echo $m-{data} >/d/rows; echo $m-log; exec sleep 9999"]
@@ -46,14 +48,6 @@ needs = ["first"]
 run = {{}}
 command = ["true"]
 """
-FAILING = """
-name = "failing-{name}"
-
-[workload.web]
-image = "REGISTRY/web:1"
-require = {{ {label} }}
-command = ["sh", "-c", "m=marker; echo $m-failure; exit 1"]
-"""
 IMAGE_MARKER = b"trap 'kill \"$server\" 2>/dev/null; exit 0' TERM INT"
 MARKERS = {
     IMAGE_MARKER,
@@ -61,8 +55,6 @@ MARKERS = {
     b"marker-volume",
     b"marker-log",
     b"marker-output",
-    b"marker_reading",
-    b"marker-failure",
 }
 SECRET = b"marker-secret"
 SITES = {"closed": ('"tutti.encrypted" = "true"', 1), "open": ('control = "true"', 0)}
@@ -87,7 +79,6 @@ def lab(tmp_path_factory):
         await_copies(lab, b"marker-point")
         deploy(lab, "volume")
         await_copies(lab, b"marker-volume")
-        fail_revision(lab)
         for name in ("n1", "n3"):
             record_reading(lab, name)
         yield lab
@@ -97,16 +88,6 @@ def deploy(lab, data):
     for name, (label, copies) in SITES.items():
         text = MANIFEST.format(name=name, label=label, copies=copies, data=data)
         lab.edgectl("deploy", lab.manifest(name, text), "--yes")
-
-
-def fail_revision(lab):
-    """Leave the log of a failed revision, which the device keeps after its container is gone."""
-    for name, (label, _) in SITES.items():
-        text = FAILING.format(name=name, label=label)
-        lab.edgectl("deploy", lab.manifest(name, text), "--yes", "--timeout=1s", code=None)
-    for name in ("n1", "n3"):
-        private = folders.private_folder(lab.layout.machine(name).state)
-        wait(lambda e=private: files_with(b"marker-failure", *e.glob("*.json")), "the failure")
 
 
 def files_with(marker, *paths):
@@ -123,7 +104,7 @@ def await_copies(lab, marker):
 
 
 def record_reading(lab, name):
-    """Post a metric, and restart the daemon, which then saves it."""
+    """Post a metric, and stop the daemon, which then saves it."""
     (socket,) = lab.layout.machine(name).state.glob("published/*/*/*.sock")
     post = (
         "curl",
@@ -136,10 +117,14 @@ def record_reading(lab, name):
     )
     subprocess.run(post, cwd=socket.parent, check=True)
     manual_node.end_daemon(lab, name)
+
+
+def stored_reading(lab, name):
+    """Return the compressed record with the reading, as the device has written it."""
     private = folders.private_folder(lab.layout.machine(name).state)
-    assert files_with(b"marker_reading", private / "readings")
-    find_on_raw_disk(lab, name, ())  # the daemon deletes the file when it has sent the reading
-    lab.lab("start", name)
+    record = (private / "readings" / "buffer").read_bytes().split()[-1]
+    assert contains_secret(b"marker_reading", record)
+    return record[:64]
 
 
 def private_seeds(lab, name):
@@ -148,13 +133,13 @@ def private_seeds(lab, name):
 
 
 def test_control_has_every_marker_and_both_seeds(lab):
-    needles = MARKERS | private_seeds(lab, "n3")
+    needles = {*MARKERS, *private_seeds(lab, "n3"), stored_reading(lab, "n3")}
     assert find_on_raw_disk(lab, "n3", needles) == needles
 
 
 def test_encrypted_devices_have_written_every_marker(lab):
     primary, standby = map(lab.layout.machine, ("n1", "n2"))
-    for marker in MARKERS - {b"marker-point", b"marker_reading"}:
+    for marker in MARKERS - {b"marker-point"}:
         assert files_with(marker, primary.folder), marker
     assert files_with(SECRET, primary.run)
     assert files_with(b"marker-point", standby.podman_storage_dir / "volumes" / COPIES / "points")
@@ -164,7 +149,7 @@ def test_encrypted_devices_have_written_every_marker(lab):
 def test_raw_disk_has_no_marker_key_or_private_seed(lab, name):
     key = disk_key.read(settings_of(lab, name))
     needles = {*MARKERS, SECRET, *private_seeds(lab, name), key, sealing.to_text(key).encode()}
-    assert find_on_raw_disk(lab, name, needles) == set()
+    assert find_on_raw_disk(lab, name, {*needles, stored_reading(lab, "n1")}) == set()
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
@@ -175,6 +160,8 @@ def test_every_plain_file_is_meant_to_be_plain(lab, name):
 
 def test_wipe_destroys_the_key_of_a_running_device(lab):
     settings = settings_of(lab, "n1")
+    lab.lab("start", "n1")
+    wait(lambda: lab.rows("get", "nodes")[0]["state"] == "ready", "n1")
     slots = {(settings.state / each).read_bytes()[-200:] for each in folders.SLOTS_FILES}
     lab.edgectl("node", "revoke", "n1", "--wipe", "--yes")
     assert not disk_key.is_unlocked(settings)

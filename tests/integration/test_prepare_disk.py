@@ -329,3 +329,20 @@ def test_the_store_opens_without_the_encrypted_folder(disk, image_settings):
     assert not volumes(disk)
     unlock_mounted(disk, FIRST)
     assert volumes(disk) == {b"data"}
+
+
+def test_log_of_a_failed_revision_is_kept_but_encrypted(disk, settings):
+    def start():
+        manager = RolloutManager(device=open_device(settings), emit_event=lambda *_, **__: None)
+        manager.load()
+        return manager
+
+    prepare_disk.prepare(settings, JOIN)
+    state = BakeState(watched={"shop/web.1": BakingRevision(version=2)})
+    open_device(settings).store.state.save(BAKE_FILE, state)
+    manager = start()
+    failure = manager.mark_failed("shop/web.1", "the reason", "a customer's record")
+    manager.mark_revision_started("shop/web.1", 1)  # the rollback
+    assert start().bake.failure_log_tail(failure) == "a customer's record"
+    raw = disk.read_raw()
+    assert (b"the reason" in raw, b"a customer's record" in raw) == (True, False)
