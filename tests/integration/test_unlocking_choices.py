@@ -126,11 +126,13 @@ def test_a_device_boots_offline_only_with_the_named_neighbour(site):
 
 def test_the_hub_unlocks_from_anywhere_unless_it_runs_at_the_site(site):
     assert "hub" not in site.unlockers("n2")
+    site.hardware.power_off("n5")  # it is outside the smaller subnet
+    site.power_on("n3")
     with away_from_hub(site.lab):
         site.move(SHOP, "n2")
         site.power_cycle("n2")
         site.wait_for("n2", is_locked=False, has_hub=True)
-        site.hardware.power_off("n2", "n5")
+        site.hardware.power_off("n2", "n3")
         site.move(THIEF, "n2")
         site.power_on("n2")
         site.wait_for("n2", is_locked=False, last_address=THIEF)
