@@ -64,7 +64,7 @@ def test_a_device_leaves_a_newer_state_folder_alone(newer: Path) -> None:
     place = ("--state", str(newer), "--run", str(newer.parent / "run"))
     for command in ("run", "renew"):
         output = refused(NODE, newer, command, *place)
-        assert f"cannot use {newer}: it has format 7, but this edge-node supports only 1" in output
+        assert f"cannot use {newer}: it has format 7, but this edge-node supports only 2" in output
 
 
 @pytest.mark.parametrize(

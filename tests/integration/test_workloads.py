@@ -147,7 +147,8 @@ env = { TABLE = "table @{table}" }
 files = { "/etc/shop/app.conf" = "app.conf" }
 """
     output = lab.edgectl("plan", manifest(lab, "values", more), code=None)
-    assert "has no label table" in output.stdout + output.stderr
+    assert "cannot place" in output.stdout
+    assert "@{table}" in output.stdout
     for table in ("12", "13"):
         lab.edgectl("node", "label", "n1", f"table={table}")
         lab.edgectl("deploy", manifest(lab, "values", more))

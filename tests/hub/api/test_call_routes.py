@@ -62,7 +62,7 @@ async def test_relays_frames_in_both_directions_exactly_once(writer, ask):
     result = (await waiting).json
     assert [base64.b64decode(e) for e in result["frames"]] == [frame(2)]
     after = await ask("GET", f"{CALLS_PATH}/{CALL.hex()}?after={result['last']}")
-    assert after.json == {"frames": [], "last": 1}
+    assert after.json == {"frames": [], "last": 1, "is_wide": False}
 
 
 async def test_emits_an_event_that_names_the_caller(writer, ask):
