@@ -3,7 +3,7 @@
 These settings are alert limits, ``hours``, a job's schedule, every time zone and the rollout's
 window. A key of ``[values]`` needs a default, so that a site which joins later has valid settings
 too. Any other key comes from the sites' records, which are not known here; its setting is parsed
-with an entry of `STAND_INS`.
+with an entry of `SAMPLE_VALUES`.
 
 A *template* is a setting's text with its placeholders. The signed workload stores both the template
 and the setting with the defaults filled in. `edge.model.substitution.workload_at_site` later fills
@@ -42,7 +42,7 @@ WINDOW_PATHS: tuple[KeyPath, ...] = tuple(
 CRON_KEYS = frozenset({"opens", "at"})
 DURATION_KEYS = frozenset({"lasts", "spread"})
 ONE_UNIT = re.compile(r"[0-9. ]+(ms|s|m|h|d)")
-STAND_INS: Mapping[str, object] = frozendict(
+SAMPLE_VALUES: Mapping[str, object] = frozendict(
     above=metrics.MAX_LIMIT,
     below=-metrics.MAX_LIMIT,
     at="0 0 1 1 *",
@@ -208,7 +208,7 @@ def _fill_in(table: TomlTable, templates: Templates, texts: Mapping[str, str]) -
             parent = parent[step]
         parent[key] = substitution.substitute_labels(template, texts)
         if not texts.keys() >= set(substitution.referenced_labels([template])):
-            parent[key] = STAND_INS[str(key)]
+            parent[key] = SAMPLE_VALUES[str(key)]
         elif key in LIMIT_KEYS:
             with suppress(ValueError):  # the rule's reader rejects the text
                 parent[key] = float(parent[key])

@@ -50,7 +50,7 @@ class SiteWait(Struct, frozen=True, order=True):
         return self.code in {HELD, NEEDED, OFFLINE, OUTDATED}
 
     def shared_from(self, site: str) -> SiteWait:
-        """Return the wait of the sites that switch together with ``site``, which has this one."""
+        """Given that ``site`` has this wait, return that of the sites that switch with it."""
         return SiteWait(self.code, f"switches together with site {site}, which {self.reason}", site)
 
 

@@ -55,16 +55,16 @@ class Receipt(Struct, kw_only=True):
     devices: frozenset[str]
     """The IDs of all devices that the site has had. A later site of this name has more."""
     has_export: bool = False
-    """Whether an export was asked for. That also holds for later runs."""
+    """Whether any run has asked for an export; a resumed removal then exports too."""
     has_readings: bool = False
     backups: dict[str, SavedData] = {}
-    """By replica."""
+    """Replica ID → its final backup."""
     exports: dict[str, SavedData] = {}
-    """By the file's path in the folder."""
+    """Path in the ``--save-to`` folder → the export that this file holds."""
 
 
 class SiteArchive:
-    """The folder of one removal. It is created at the first write."""
+    """The ``--save-to`` folder of `edgectl site remove`. It is created at the first write."""
 
     def __init__(self, fleet: Fleet, folder: Path, fresh: Receipt) -> None:
         """Load the folder's receipt; raise if the folder has anything else."""

@@ -20,7 +20,7 @@ NO_COLUMN = -1
 TYPO_CUTOFF = 0.85  # matches "timzone" and "adress", but not "mac_address"
 NAME_CHARS_SHOWN = 40
 SUMMARY_NAMES = frozenset({"total", "totals", "subtotal", "sum"})
-_SETTINGS_BY_LETTERS = frozendict({each.replace("_", ""): each for each in SETTING_KEYS})
+_SETTINGS_BY_HEADER = frozendict({each.replace("_", ""): each for each in SETTING_KEYS})
 _SPREADSHEET_ERROR = re.compile(r"#(?:N/A|NAME\?|(?:REF|VALUE|DIV/0|NUM|NULL)!)|Err:5\d\d")
 _ROUNDED_NUMBER = re.compile(r"\d[.,]\d+E\+\d\d+")
 """How a spreadsheet saves a long number, such as a serial number, that has lost its last digits."""
@@ -42,7 +42,7 @@ class SiteSheet(Struct, kw_only=True):
     columns: dict[str, int] = field(default_factory=dict)
     """A setting's name or ``values.KEY`` → the index of its column."""
     rows: dict[str, SheetRow] = field(default_factory=dict)
-    """By site."""
+    """Site name → that site's row of the sheet."""
     problems: list[CellProblem] = field(default_factory=list)
 
 
@@ -76,11 +76,11 @@ def _add_column(sheet: SiteSheet, index: int, title: str) -> None:
 
 def _parse_title(title: str) -> str:
     name = "_".join(title.lower().split())
-    letters = re.sub(r"[-_]", "", name)
-    if letters in _SETTINGS_BY_LETTERS:
-        return _SETTINGS_BY_LETTERS[letters]
-    if similar := closest_match(letters, _SETTINGS_BY_LETTERS, TYPO_CUTOFF):
-        setting = _SETTINGS_BY_LETTERS[similar]
+    header = re.sub(r"[-_]", "", name)
+    if header in _SETTINGS_BY_HEADER:
+        return _SETTINGS_BY_HEADER[header]
+    if similar := closest_match(header, _SETTINGS_BY_HEADER, TYPO_CUTOFF):
+        setting = _SETTINGS_BY_HEADER[similar]
         raise ValueError(f"did you mean {setting}? For a value, write {VALUE_PREFIX}{name}")
     return site_keys.canonical_key(name)
 
@@ -115,7 +115,7 @@ def wanted_settings(
     A cell that shows the stored text stands for that text. CSV does not keep its surrounding
     spaces and control characters, and importing an export must not change them.
     """
-    zones_by_letters = {each.lower(): each for each in zones}
+    zones_by_lower_case = {each.lower(): each for each in zones}
     wanted: dict[str, dict[str, str]] = {}
     for site, row in sheet.rows.items():
         stored = read_stored(site)
@@ -123,7 +123,7 @@ def wanted_settings(
         for key, index in sheet.columns.items():
             text = row.cell(index)
             if key == "timezone":
-                text = zones_by_letters.get("_".join(text.lower().split()), text)
+                text = zones_by_lower_case.get("_".join(text.lower().split()), text)
             if key in stored and text == replace_unprintable(stored[key]).strip():
                 text = stored[key]
             if text or (clears_empty and key in stored):

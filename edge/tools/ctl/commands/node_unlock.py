@@ -140,7 +140,7 @@ def _confirm(
 def _submit(
     fleet: Fleet, confirmed: Sequence[PreparedUnlock], failures: list[EdgeError]
 ) -> Iterator[str]:
-    """Send the replies, and yield the devices that may be restarting."""
+    """Send each confirmed unlock, and yield the devices that may now restart unlocked."""
     for request in confirmed:
         try:
             unlocks.submit_unlock(fleet, request)
