@@ -1,6 +1,6 @@
 """Decides which devices may prepare an upgrade, and which may switch to it now.
 
-docs/concepts/upgrades.md states the rules. Apart from lost tunnels, the result depends only on
+docs/guides/upgrade.md states the rules. Apart from lost tunnels, the result depends only on
 signed documents and on which devices are online, so a restarted hub or a new leader continues where
 the last one stopped.
 """

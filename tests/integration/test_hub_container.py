@@ -22,7 +22,7 @@ from edge.tools.image.package import build
 from edge.tools.lab.layout import LabLayout
 from edge.util.units import GIB, MIB
 from tests.bench import dockerd
-from tests.support import debian, first_fleet, labs, manual, packaged_fleet, releases
+from tests.support import debian, first_fleet, labs, manual, packaged_fleet, recipes, releases
 from tests.support.bare_root import Root
 from tests.support.first_fleet import DEVICE, HUB, shell
 from tests.support.install_guide import find_one
@@ -33,7 +33,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 PAGE = "guides/hub-container.md"
 START, COPY_CA, WRITE_FILE, BACK_UP, RESTORE, UPGRADE = manual.code_blocks(PAGE, "sh")
 (SETTINGS,) = manual.code_blocks(PAGE, "yaml")
-*_, ROUTER_SETTINGS = manual.code_blocks("guides/shared-port.md", "sh")
+ROUTER_SETTINGS = "\n".join(recipes.lines("guides/proxy.md#in-a-container"))
 CLOSE_BROKER_PORT = (
     "table inet closed { chain out { type filter hook output priority 0; tcp dport 8883 drop; }; }"
 )

@@ -1,4 +1,4 @@
-"""The rules of docs/concepts/upgrades.md, checked at each decision and each switch of releases."""
+"""The rules of docs/guides/upgrade.md, checked at each decision and each switch of releases."""
 
 from edge.documents.upgrades import UpgradePermit
 from edge.tools.sim.simulation import Simulation
