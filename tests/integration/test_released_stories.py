@@ -19,7 +19,7 @@ STORIES = read_parts("stories.txt", "--site shop:2,kiosk:1")["stories"]
 CORRECTIONS: dict[str, str] = {}
 """A difference as the test prints it → why the last release's result was wrong.
 
-Each also needs an entry in docs/reference/upgrade-notes.md. Empty this table after a release.
+Each also needs an entry in CHANGELOG.md. Empty this table after a release.
 """
 INCIDENTAL_EVENTS = {"clock", "cut", "failed", "heard", "path", "remark", "unknown", "weak"}
 """No story causes these kinds, but a busy machine may."""
