@@ -8,7 +8,7 @@ from edge import manifest
 from tests.claims import check
 from tests.support import manual
 
-NAMES = ("rollouts", "rollout-strategies", "update-windows", "fail-on", "layout-edits")
+NAMES = ("rollouts", "rollout-strategies", "update-windows", "layout-edits")
 PAGES = [f"guides/{name}.md" for name in NAMES]
 EXAMPLES = [text for page in PAGES for text in manual.code_blocks(page, "toml")]
 WORKLOAD = 'name = "web"\n[workload.web]\nimage = "registry.example:5000/web:2"\n'

@@ -138,7 +138,7 @@ def test_any_value_in_any_field_is_accepted_or_raises_manifest_error(table: dict
 
 DOCS = Path(__file__).parents[2] / "docs"
 REFERENCE = (DOCS / "reference/manifest.md").read_text()
-GUIDES = ("concepts/networking", "guides/autoscaling", "guides/ingress", "guides/placement")
+GUIDES = ("guides/service-discovery", "guides/ingress", "guides/placement")
 PAGES = REFERENCE + "".join((DOCS / f"{name}.md").read_text() for name in GUIDES)
 EXAMPLES = re.findall(r"```toml\n(.*?)```", PAGES, re.DOTALL)
 EXAMPLES += [path.read_text() for path in sorted(DOCS.glob("examples/*.toml"))]

@@ -1,4 +1,4 @@
-"""docs/guides/from-docker.md: volumes are filled from folders of their own device."""
+"""docs/guides/compose.md: volumes are filled from folders of their own device."""
 
 import json
 import os
@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from edge.tools.ctl.output.exits import ExitCode
-from tests.support import postgres_image
+from tests.support import manual, postgres_image
 from tests.support.file_metadata import add_metadata, metadata
-from tests.support.labs import ROOT, Lab, wait
+from tests.support.labs import Lab, wait
 from tests.support.replicated_databases import volumes_folder
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
-GUIDE = (ROOT / "docs/guides/from-docker.md").read_text()
+GUIDE = manual.section("guides/compose.md#move-a-running-project-with-its-data")
 PASSWORD = "from-the-docker-days"
 PGDATA = "var/lib/docker/volumes/clinic_pgdata/_data"
 XRAYS = "opt/clinic/xrays"

@@ -1,4 +1,4 @@
-"""The oracle's own reading of when a default rollout rolls back (guides/default-rollout.md)."""
+"""The oracle's own reading of when a default rollout rolls back (guides/rollouts.md)."""
 
 from edge.documents import Deployment
 from edge.model import Workload

@@ -85,7 +85,7 @@ class Allowance(StrEnum):
     )
     SIGNER_REVOKED = "a rollout is blocked after a revocation (guides/rollout-strategies.md#waves)"
     STARTED_ON_DATA = (
-        "a default rollout pauses (guides/default-rollout.md#a-program-that-has-started-on-data)"
+        "a default rollout pauses (guides/rollouts.md#a-program-that-has-started-on-data)"
     )
     # Safety
     STARTS_EMPTY = "a replica without `replicate` has left its data (guides/volumes.md#placement)"
