@@ -18,7 +18,7 @@ CONSTANT_ROW = re.compile(r"\| (?P<value>\d+\.\d) \| `(?P<module>[\w.]+)\.(?P<na
 SLOT = "till/till.1"
 
 
-@pytest.mark.parametrize("name", ["failover", "strict-mode", "sick-devices"])
+@pytest.mark.parametrize("name", ["failover", "sick-devices"])
 def test_each_claim_names_an_existing_section_and_test(name):
     assert check.problems(f"concepts/{name}.md") == []
 
@@ -36,7 +36,7 @@ def test_the_pattern_finds_every_documented_constant():
 
 def test_the_documented_lease_matches_the_default():
     fields = {each.name: each.default for each in msgspec.structs.fields(Workload)}
-    introduction = manual.section("concepts/strict-mode.md#strict-mode")
+    introduction = manual.section("concepts/failover.md#strict-mode")
     assert f'`lease = "{fields["lease"]:g}s"`' in introduction
 
 

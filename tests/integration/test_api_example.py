@@ -1,4 +1,4 @@
-"""The commands and the script of docs/guides/http-api.md, against a real hub."""
+"""The commands and the script of docs/guides/monitoring.md#http-api, against a real hub."""
 
 import os
 import shutil
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.long
 
 
 def test_the_script_lists_devices_while_its_key_is_authorised(tmp_path):
-    (commands,) = manual.code_blocks("guides/http-api.md", "sh")
+    ((_, commands),) = manual.FENCED_BLOCK.findall(manual.section("guides/monitoring.md#http-api"))
     path = f"{sysconfig.get_path('scripts')}:{os.defpath}"
 
     def run(script):

@@ -569,7 +569,7 @@ AVAILABILITY_PARTS = {
         30,
         "the PostgreSQL guides' commands: the import, a major upgrade, passwords, old data",
         integration("postgres_import leader_postgres_guide"),
-        (*LEADER, "docs/guides/postgresql.md", "docs/guides/postgresql-upgrade.md"),
+        (*LEADER, "docs/guides/postgresql.md"),
     ),
     "leader-postgres-recipe": Part(
         20,

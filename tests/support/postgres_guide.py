@@ -12,12 +12,11 @@ from tests.soak.leader.shop import LeaderShop
 from tests.support import manual, postgres_recipe
 
 PAGE = "guides/postgresql.md"
-UPGRADE_PAGE = "guides/postgresql-upgrade.md"
 
 
-def read_blocks(anchor: str, *languages: str, page: str = PAGE) -> list[str]:
+def read_blocks(anchor: str, *languages: str) -> list[str]:
     """Return a section's code blocks in these languages."""
-    blocks = manual.FENCED_BLOCK.findall(manual.section(f"{page}#{anchor}"))
+    blocks = manual.FENCED_BLOCK.findall(manual.section(f"{PAGE}#{anchor}"))
     return [text for language, text in blocks if language in languages]
 
 
@@ -63,7 +62,7 @@ class Upgrade:
         names['/var/lib/postgresql"'] = f'{postgres_recipe.find_volume(version)}"'
         self._steps = []
         anchor = "upgrade-to-a-new-major-version"
-        for block in read_blocks(anchor, "toml", "text", page=UPGRADE_PAGE):
+        for block in read_blocks(anchor, "toml", "text"):
             text = block
             for before, after in names.items():
                 text = text.replace(before, after)

@@ -27,7 +27,7 @@ class Cause(StrEnum):
     NO_DEVICE = "no device qualifies (guides/placement.md)"
     NO_SECRET = "the secret's value is not sealed for a suitable device (guides/secrets.md)"
     NO_VALUE = "no suitable device has a value (reference/manifest.md#per-device-values)"
-    NO_QUORUM = "half of the voters are lost (concepts/strict-mode.md#voters-and-quorum)"
+    NO_QUORUM = "half of the voters are lost (concepts/failover.md#voters-and-quorum)"
     DATA_ELSEWHERE = "the data cannot reach a suitable device (guides/volumes.md#placement)"
     NO_DATA = "the data needs a promotion (guides/recovery.md#a-workload-waits-for-its-data)"
     JOB_INTERRUPTED = "the job's attempts were interrupted (guides/jobs.md#device-failure)"

@@ -53,12 +53,12 @@ class Limit(StrEnum):
 
     NO_FAILOVER = "the replica cannot fail over (concepts/failover.md#choosing-a-failover-mode)"
     NO_STANDBY = "no neighbour qualifies (concepts/failover.md#takeover-order)"
-    NO_MAJORITY = "too few devices are connected (concepts/strict-mode.md#voters-and-quorum)"
+    NO_MAJORITY = "too few devices are connected (concepts/failover.md#voters-and-quorum)"
     NOT_DEAD = "a device half works (concepts/failover.md#failure-detection-and-heartbeats)"
-    RESTART_GRACE = "a daemon has announced a restart (concepts/strict-mode.md#daemon-restarts)"
+    RESTART_GRACE = "a daemon has announced a restart (concepts/failover.md#daemon-restarts)"
     BOOT_WAIT = "the site has booted with a device missing (concepts/failover.md#available-mode)"
     NO_COPY = "no standby has a recent copy (guides/replication.md#when-a-device-is-lost)"
-    MOVING = "a move needs both devices and the hub (concepts/strict-mode.md#planned-moves)"
+    MOVING = "a move needs both devices and the hub (concepts/failover.md#planned-moves)"
     DEPENDENCY = "a dependency is not ready (reference/manifest.md#start-order)"
     BARRIER = "a silent device has yet to confirm a layout switch (guides/layout-edits.md)"
     ROLLBACK_NEEDS_HUB = "only the hub rolls back a failed layout edit (guides/layout-edits.md)"
@@ -94,7 +94,7 @@ class Allowance(StrEnum):
         "a site is held on an older revision (guides/customers.md#hold-a-site-on-a-revision)"
     )
     JUST_RESUMED = (
-        "a device has resumed (concepts/strict-mode.md#when-a-strict-replica-can-run-twice)"
+        "a device has resumed (concepts/failover.md#when-a-strict-replica-can-run-twice)"
     )
     JOB_MOVED = "the next device has repeated an attempt (guides/jobs.md#stop-and-drain)"
     STOP_MISSED = (
