@@ -93,9 +93,7 @@ class Allowance(StrEnum):
     HELD_ON_OLDER = (
         "a site is held on an older revision (guides/customers.md#hold-a-site-on-a-revision)"
     )
-    JUST_RESUMED = (
-        "a device has resumed (concepts/failover.md#when-a-strict-replica-can-run-twice)"
-    )
+    JUST_RESUMED = "a device has resumed (concepts/failover.md#when-a-strict-replica-can-run-twice)"
     JOB_MOVED = "the next device has repeated an attempt (guides/jobs.md#stop-and-drain)"
     STOP_MISSED = (
         "a device was offline during a stop or hold (guides/deploy.md#scale-stop-and-start)"
