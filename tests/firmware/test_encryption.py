@@ -41,6 +41,7 @@ def device(tmp_path_factory: pytest.TempPathFactory, variants: Variants) -> Iter
             yield device
         finally:
             print(device.machine.guest.console()[-3000:])
+            print(device.machine.try_command("journalctl -n 40 -u edge-node"))
             device.machine.cut_power()
 
 
