@@ -27,7 +27,7 @@ It exceeds any credit for read data, so the two can be told apart. A hub buffers
 """
 NARROW_WINDOW_BYTES = FLOW_WINDOW_BYTES + EXTRA_CREDIT_BYTES
 WIDE_WINDOW_BYTES = 4 * NARROW_WINDOW_BYTES
-"""Fills 20 Mbit/s at 150 ms. Its 14 chunks stay below the 16 that a broker sends a device ahead."""
+"""Holds the most chunks that a sender has in flight, in their largest size."""
 CHUNK_BYTES_MIN = 16 * 1024
 """The chunk size on a slow link, and always that of release 0.6.0. Less is never split."""
 CHUNK_BYTES_MAX = 60 * 1024

@@ -14,8 +14,14 @@ QUEUE_DELAY = 0.04
 """Seconds by which a transfer may lengthen the round trip, plus the time to send 16 KiB."""
 PROBE_BYTES_MAX = 1024
 """With no more than this in flight, a frame measures the round trip of the idle link."""
-CHUNKS_PER_WINDOW = 6
-"""Chunk sizes double, so up to twice as many are in flight. A broker limits their number."""
+CHUNKS_IN_FLIGHT_MAX = 13
+"""A broker allows 16 to 20 unacknowledged messages; the rest is for heartbeats and leases."""
+LONG_LINK_LIMITS = ((CHUNK_BYTES_MAX, 576 * 1024), (CHUNK_BYTES_MAX // 2, 216 * 1024))
+"""Each large chunk size, and the limit from which even a link with a long round trip uses it.
+
+With half-sized chunks in flight, the limit reaches the first only from about 40 Mbit/s. On a slower
+link, other messages would wait longer for a whole chunk, and for the queue of a larger window.
+"""
 
 
 class SentFrame(Struct, frozen=True):
@@ -39,16 +45,18 @@ class CongestionWindow(Struct, kw_only=True):
     @property
     def chunk_bytes(self) -> int:
         """Return the size for the next chunk. Large ones cost less CPU time, but block a link."""
-        share = QUEUE_DELAY / 2 / (self.idle_round_trip + self.queue_delay)
-        wanted = self._limit * max(share, 1 / CHUNKS_PER_WINDOW)
-        sizes = (CHUNK_BYTES_MAX, CHUNK_BYTES_MAX // 2)
-        return next((size for size in sizes if size <= wanted), CHUNK_BYTES_MIN)
+        chunks = (self.idle_round_trip + self.queue_delay) / (QUEUE_DELAY / 2)
+        for size, limit in LONG_LINK_LIMITS:
+            if self._limit >= min(limit, chunks * size):
+                return size
+        return CHUNK_BYTES_MIN
 
     @property
     def has_room(self) -> bool:
         """Return whether a chunk may be sent. A large one needs room for part of itself."""
-        needed = (self.chunk_bytes - CHUNK_BYTES_MIN) // 2
-        return self._in_flight + needed < max(self._limit, self.minimum)
+        size = self.chunk_bytes
+        limit = min(max(self._limit, self.minimum), CHUNKS_IN_FLIGHT_MAX * size)
+        return self._in_flight + (size - CHUNK_BYTES_MIN) // 2 < limit
 
     def add(self, size: int, now: float) -> SentFrame:
         self._in_flight += size

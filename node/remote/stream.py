@@ -8,11 +8,11 @@ from contextlib import asynccontextmanager
 from edge.errors import Unreachable
 from edge.remote import channel, frames
 from edge.remote.channel import DataChunk, RemoteCallChannel, RemoteCallResult
-from edge.remote.congestion import CongestionWindow, SentFrame
+from edge.remote.congestion import CHUNKS_IN_FLIGHT_MAX, CongestionWindow, SentFrame
 from edge.remote.frames import RemoteCallFrame
 
-FRAMES_IN_FLIGHT_MAX = 12
-"""A broker allows 20 unacknowledged messages; the rest is for heartbeats, leases and reports."""
+FRAMES_IN_FLIGHT_MAX = CHUNKS_IN_FLIGHT_MAX + 1
+"""Leaves room for a keystroke beside a transfer, and 6 of a broker's 20 for leases and reports."""
 WINDOW_MIN_BYTES = 4096
 """Lets keystrokes and log lines go without waiting for each other."""
 KEYSTROKE_BYTES_MAX = 256

@@ -71,10 +71,7 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     ephemeral = EphemeralKey(os.urandom(KEY_BYTES))
     transport = _new_transport(fleet, node)
     try:
-        _send_hello(fleet, transport, ephemeral, *audit.summarise_call(name, arguments))
-        sent_at = time.monotonic() - transport.round_trip
-        answer = _await_handshake(transport)
-        transport.device_round_trip = time.monotonic() - sent_at
+        answer = shake_hands(fleet, transport, ephemeral, *audit.summarise_call(name, arguments))
     except CommandExit as error:
         transport.close_sender()
         transport.close_receiver()
@@ -96,6 +93,17 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     stream = DeviceStream(channel, transport)
     stream.if_interrupted = IF_INTERRUPTED.get(name, "")
     return stream
+
+
+def shake_hands(
+    fleet: Fleet, transport: HubFrameTransport, key: EphemeralKey, action: str, target: str
+) -> bytes:
+    """Send a call's first frame, and return the device's answer, which is not verified yet."""
+    _send_hello(fleet, transport, key, action, target)
+    sent_at = time.monotonic()
+    answer = _await_handshake(transport)
+    transport.device_round_trip = time.monotonic() - sent_at
+    return answer
 
 
 def log_outcome(fleet: Fleet, node: str, action: str) -> None:

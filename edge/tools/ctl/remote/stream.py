@@ -52,7 +52,7 @@ class HubFrameTransport:
         self.round_trip = 0.0
         """Seconds that the last `send` took."""
         self.device_round_trip = math.inf
-        """Seconds that the handshake with the device took."""
+        """Seconds until the device answered the handshake, after the hub had logged the call."""
         self.is_wide = False
         """Whether the hub has room for a wide window of the device's frames."""
 
@@ -105,7 +105,7 @@ class DeviceStream:
         self._window = CongestionWindow(
             minimum=channel.CREDIT_STEP_BYTES + channel.CHUNK_BYTES_MIN,
             queue_delay=QUEUE_DELAY + 2 * transport.round_trip,
-            idle_round_trip=transport.device_round_trip,
+            idle_round_trip=transport.round_trip + transport.device_round_trip,
         )
         self._changed = threading.Condition()
         self._keepalive_at = time.monotonic() + FIRST_KEEPALIVE_DELAY
