@@ -23,6 +23,7 @@ BENCHES = {
     "crash": "time to recover from kill -9 of a container",
     "reach": "round-trip latency of edgectl exec",
     "transfer": "duration of edgectl port-forward and cp on a slow link, compared with TCP",
+    "copying": "CPU time of edgectl cp and port-forward on a LAN, compared with tar over TLS",
     "net": "connection rate to a service, on one device and across devices",
     "reroute": "failed service requests during rollouts and failover, and DNS latency",
     "firewall": "time to restore the nftables rules after a flush",
