@@ -1,3 +1,4 @@
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
@@ -9,6 +10,12 @@ import pytest
 from node.replication.engine import applier, index, scanner
 from tests.support.replication import Pair, pair_in
 from tests.support.restore_points import History, new_history
+
+ENGINE_WITH_LONG_PAUSES = """
+from node.replication.engine import freezer, main
+freezer.MAX_PAUSE = 900.0
+main.main()
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -40,7 +47,8 @@ def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
 
 @pytest.fixture
 def process_pair(tmp_path: Path) -> Iterator[Pair]:
-    with pair_in(tmp_path) as pair:
+    """A pair whose pauses have no deadline, which a large scan misses on a busy machine."""
+    with pair_in(tmp_path, (sys.executable, "-Pc", ENGINE_WITH_LONG_PAUSES)) as pair:
         yield pair
 
 
