@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.documents import Report
-from edge.model import ReplicaStatus
+from edge.model import ReplicaStatus, conditions
 
 PROGRESS_DELAY = 10.0
 """Seconds for which the steps of an update are not reported. Most updates end sooner.
@@ -153,7 +153,8 @@ def _is_update_step(before: ReplicaStatus, after: ReplicaStatus) -> bool:
         and after.state in STARTUP_STATES
         and (after.slot, after.term) == (before.slot, before.term)
         and (after.state == "pulling" or not after.reason)  # a failed pull is backing off
-        and not (after.job or after.restarts or after.conditions)
+        and not (after.job or after.restarts)
+        and all(each.kind == conditions.OLD_CONTAINER for each in after.conditions)
     )
 
 

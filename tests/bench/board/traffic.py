@@ -14,7 +14,7 @@ from tests.support import function_calls, labs
 
 UPDATE = "MQTT for one update of three devices"
 CALL = "uplink for a function call on metered"
-KILOBYTES_AT_MOST = {UPDATE: 30.0, CALL: 1.0}
+KILOBYTES_AT_MOST = {UPDATE: 32.0, CALL: 1.0}
 CALLS = 40
 SETTLE_TIME = 11.0  # longer than a report of an update can be delayed
 

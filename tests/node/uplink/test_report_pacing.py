@@ -7,7 +7,8 @@ from edge.model import Held, Neighbour, conditions
 from edge.model.jobs import JobStatus
 from node.settings import UPLINK_PROFILES
 from node.uplink.report_pacing import PROGRESS_DELAY, SHORT_RUN_MAX, ReportPacer, RoutineWork
-from tests.support import builders
+from tests.support import builders, planning
+from tests.support.replicas import a_replica, a_workload, image
 
 N1 = builders.Device("n1")
 WEB = builders.status("web/web.1")
@@ -34,6 +35,21 @@ def test_the_steps_of_an_update_share_one_deadline():
     pacer = pacer_after(WEB)
     assert delay(pacer, PULLING) == PROGRESS_DELAY
     assert delay(pacer, replace(PULLING, state="starting"), now=3.0) == PROGRESS_DELAY - 2
+
+
+def test_of_the_planners_statuses_only_the_result_of_an_update_is_reported_at_once():
+    device = planning.ready(a_replica())
+    pacer = pacer_after(*device.plan([a_replica()]).statuses)
+    newer = a_replica(version=2, workload=a_workload(image=image(3)))
+    states = []
+    while not (plan := device.plan([newer])).statuses[0].healthy:
+        assert delay(pacer, *plan.statuses) == PROGRESS_DELAY
+        states.append((plan.statuses[0].state, plan.statuses[0].old_running))
+        for action in plan.actions:
+            device.model.perform(action)
+        device.now = plan.wake_at or device.now
+    assert {("pulling", True), ("starting", True), ("starting", False)} <= set(states)
+    assert delay(pacer, *plan.statuses) == 0
 
 
 @pytest.mark.parametrize(
