@@ -35,7 +35,9 @@ from tests.bench.swarm import Swarm
 
 REPLICAS = 3
 TIMEOUT = 60.0
-FLOOR_AT_MOST, SWARM_AT_MOST = 1.15, 0.8
+PODMAN_AT_MOST = 1.15
+PODMAN_WITHOUT_SERVER_AT_MOST = 1.5
+SWARM_AT_MOST = 0.8
 BASELINE_AT_MOST = 1.1
 SETTLE_TIME = 2.0  # seconds; the daemons keep cleaning up for a while after a removal
 WARM_UP = 1  # rounds that are discarded, because the first creates Podman's and Docker's networks
@@ -275,8 +277,12 @@ def _report(turns: dict[str, list[DeployTimes]]) -> Report:
         bench="deploy",
         figures=(since_accept, *figures.values()),
         targets=(
+            measure.ratio("time to running, relative to Podman", mine, bare, PODMAN_AT_MOST),
             measure.ratio(
-                "accepted to running, relative to Podman", since_accept, bare, FLOOR_AT_MOST
+                "the same without the command server", direct, bare, PODMAN_WITHOUT_SERVER_AT_MOST
+            ),
+            measure.ratio(
+                "accepted to running, relative to Podman", since_accept, bare, PODMAN_AT_MOST
             ),
             measure.ratio("time to running, relative to Swarm", mine, theirs, SWARM_AT_MOST),
         ),

@@ -37,6 +37,7 @@ PRELOADED_MODULES = (
     "edge.tools.ctl.commands.shared.confirmation",
     "edge.tools.ctl.deploy.pipeline",
     "edge.tools.ctl.deploy.submission",
+    "edge.tools.ctl.deploy.loading.deployed_lookup",
     "edge.tools.ctl.deploy.loading.manifests",
     "edge.tools.ctl.waiting.watch",
     "edge.tools.ctl.main",

@@ -17,18 +17,8 @@ import msgspec
 
 from edge import documents, envelope
 from edge.api import hub as hub_api
-from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
-from edge.api.alerts import Alerts
-from edge.api.audit import AuditItem, AuditPage, ExportRecords
-from edge.api.blobs import ImageStore
-from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerChecks
-from edge.api.bundles import ImportedReport, ReportFile, SiteExport
-from edge.api.calls import Inbound, Outbound
-from edge.api.cost import Costs
 from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
 from edge.api.hub import Error, Event, Events, HubWord, Result, Results
-from edge.api.inventory import InventoryPage, InventoryRow
-from edge.api.links import LinkMade, LinkRow, Links, LinkSeries, LinkWish
 from edge.api.nodes import (
     NeighbourRow,
     Neighbours,
@@ -39,17 +29,6 @@ from edge.api.nodes import (
     VoucherRow,
     Vouchers,
 )
-from edge.api.series import (
-    PointRow,
-    PointsPage,
-    SeriesPage,
-    SeriesRow,
-    SiteTimeZone,
-    TimeZones,
-    TotalRow,
-    TotalsPage,
-)
-from edge.api.telemetry import DeviceMetricsPage, FiguresRow
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import schemas
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
@@ -60,6 +39,27 @@ from edge.tools.ctl.hub.http_client import HttpReply, HubConnection
 from edge.tools.ctl.hub.rollout_views import RolloutView
 from edge.tools.ctl.hub.session import CachedSession
 from edge.util import decoding, files, units
+lazy from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
+lazy from edge.api.alerts import Alerts
+lazy from edge.api.audit import AuditItem, AuditPage, ExportRecords
+lazy from edge.api.blobs import ImageStore
+lazy from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerChecks
+lazy from edge.api.bundles import ImportedReport, ReportFile, SiteExport
+lazy from edge.api.calls import Inbound, Outbound
+lazy from edge.api.cost import Costs
+lazy from edge.api.inventory import InventoryPage, InventoryRow
+lazy from edge.api.links import LinkMade, LinkRow, Links, LinkSeries, LinkWish
+lazy from edge.api.series import (
+    PointRow,
+    PointsPage,
+    SeriesPage,
+    SeriesRow,
+    SiteTimeZone,
+    TimeZones,
+    TotalRow,
+    TotalsPage,
+)
+lazy from edge.api.telemetry import DeviceMetricsPage, FiguresRow
 lazy from edge.blobs.hub_client import BlobClient
 lazy from edge.web import pages
 

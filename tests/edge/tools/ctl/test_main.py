@@ -110,7 +110,7 @@ LOADED_DURING_PREFETCH = {
     "edge.tools.ctl.remote",
 }
 LOADED_AFTER_SUBMIT = {"edge.tools.ctl.waiting.watch", "edge.tools.ctl.output.live"}
-RARELY_NEEDED = {"_strptime", "logging", "subprocess", "typing_extensions"}
+RARELY_NEEDED = {"_strptime", "edge.health", "logging", "subprocess", "typing_extensions"}
 PLANNING = ("edge.tools.ctl.deploy.loading.manifests", "edge.tools.ctl.deploy.submission")
 
 

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from edge import placement
 from edge.documents import Deployment, SiteNetwork, schemas
-from edge.health.recovery import WAIT_MAX
 from edge.model import Workload
 from edge.model.replication import Replicate
 from edge.names import NodeName, deployment_of, workload_of
@@ -25,6 +24,7 @@ from edge.tools.ctl.failover.prediction import Prediction
 from edge.trust import Ledger, secrets
 from edge.util.text_utils import format_reasons, join_truncated, pluralise
 from edge.util.units import format_duration
+lazy from edge.health.recovery import WAIT_MAX
 
 MAX_SITES_SHOWN = 3
 NOT_APPROVED = "not approved by an operator"
