@@ -21,6 +21,7 @@ BENCHES = {
     "shipping": "uplink traffic and memory use of image updates, compared with registry pulls",
     "upgrade": "uplink traffic of upgrading the daemon and the operating system",
     "crash": "time to recover from kill -9 of a container",
+    "restart": "duration of edgectl restart for 3 and 30 workloads, compared with Podman",
     "reach": "round-trip latency of edgectl exec",
     "transfer": "duration of edgectl port-forward and cp on a slow link, compared with TCP",
     "copying": "CPU time of edgectl cp and port-forward on a LAN, compared with tar over TLS",

@@ -182,6 +182,12 @@ def wait_quiet() -> None:
     progress("warning: the machine is busy, so results may be too high")
 
 
+def machine_cpu() -> float:
+    """Return the CPU seconds that the whole machine has used since it booted."""
+    total, idle = _processor_times()
+    return (total - idle) / os.sysconf("SC_CLK_TCK")
+
+
 def packaged_environment(environment: Mapping[str, str]) -> dict[str, str]:
     """Drop Python's variables, so that a packaged program uses its own modules and bytecode."""
     return {name: value for name, value in environment.items() if not name.startswith("PYTHON")}

@@ -14,8 +14,8 @@ from tests.bench.fleet import Fleet, inspect
 
 LABEL = "bench=floor"
 # The settings of node.containers.container_spec, as Podman CLI options.
-OPTIONS = (
-    *("--publish", "8080:80", "--env", "GREETING=hello", "--init"),
+UNPUBLISHED_OPTIONS = (
+    *("--env", "GREETING=hello", "--init"),
     *("--memory", "32m", "--memory-swap", "32m", "--cpus", "0.25"),
     *("--pids-limit", "128", "--cap-drop", "all"),
     *("--security-opt", "no-new-privileges", "--no-healthcheck"),
@@ -23,6 +23,7 @@ OPTIONS = (
     *("--restart", "on-failure:5", "--log-driver", "k8s-file"),
     *("--log-opt", "max-size=1mb", "--label", LABEL),
 )
+OPTIONS = ("--publish", "8080:80", *UNPUBLISHED_OPTIONS)
 CREATE_AND_START = '"$@" && exec {podman} start {name}'
 
 

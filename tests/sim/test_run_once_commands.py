@@ -55,7 +55,7 @@ def test_restart_includes_a_job_that_is_a_daemon(world, restarted, monkeypatch) 
     monkeypatch.setattr(runtime, "JOB_DURATION_SECONDS", (900.0, 900.0))
     daemon = JOB | {"run": {"retries": 3, "timeout": "none"}}
     deploy(world, {"daemon": daemon, "migrate": JOB | {"run": {"retries": 3}}, "web": SERVICE})
-    assert run(world, "restart shop") == ExitCode.OK
+    assert run(world, "restart shop --parallel 1") == ExitCode.OK
     assert run(world, "restart shop/migrate") == ExitCode.OK
     assert run(world, "restart shop --recreate") == ExitCode.OK
     assert restarted == ["daemon", "web", "migrate", "web"]

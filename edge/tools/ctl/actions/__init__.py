@@ -6,5 +6,6 @@ step that submits it. Messages go to `Fleet.ui`.
 
 * `holds` keeps a site on a revision, and `stops` stops a deployment at one site. `hold_data`
   checks that a hold leaves no data behind.
+* `restarts` orders the restarts of many replicas.
 * `replacements` finishes the replacement of a device, and `wipes` erases a device.
 """

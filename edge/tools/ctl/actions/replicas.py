@@ -89,7 +89,8 @@ def _without_jobs(
     return tuple(kept)
 
 
-def _workloads(fleet: Fleet, row: ReplicaRow) -> Mapping[str, Workload]:
+def deployed_workloads(fleet: Fleet, row: ReplicaRow) -> Mapping[str, Workload]:
+    """Return the workloads of the newest revision of a replica's deployment, by name."""
     revision = fleet.snapshot.newest_revision(row.deployment)
     return revision.workloads_by_name if revision else {}
 
@@ -98,13 +99,15 @@ def _is_job(fleet: Fleet, row: ReplicaRow) -> bool:
     """Return whether a replica is a job, even before its device has reported on it."""
     if row.job or row.state == "running":
         return row.job is not None
-    workload = _workloads(fleet, row).get(row.workload)
+    workload = deployed_workloads(fleet, row).get(row.workload)
     return bool(workload and workload.run)
 
 
 def _is_daemon(fleet: Fleet, row: ReplicaRow) -> bool:
     is_active = row.state in {"starting", "running", "backing-off"}
-    return is_active and dependencies.may_run_until_stopped(row.workload, _workloads(fleet, row))
+    return is_active and dependencies.may_run_until_stopped(
+        row.workload, deployed_workloads(fleet, row)
+    )
 
 
 def _without_idle_jobs(fleet: Fleet, rows: Sequence[ReplicaRow]) -> tuple[ReplicaRow, ...]:
@@ -120,31 +123,6 @@ def _without_idle_jobs(fleet: Fleet, rows: Sequence[ReplicaRow]) -> tuple[Replic
     if idle:
         fleet.ui.print_message(f"skipping jobs that are not running: {join_truncated(idle)}")
     return tuple(each for each in rows if each.slot not in idle)
-
-
-def restart_replicas(fleet: Fleet, rows: Sequence[ReplicaRow], *, recreate: bool) -> None:
-    """Restart replicas one at a time; skip those on offline devices, and raise at the end."""
-    offline = {each.name for each in fleet.snapshot.nodes() if not each.reporting}
-    if all(row.node in offline for row in rows):  # the hub may only lack their reports, so try
-        offline.clear()
-    skipped: list[ReplicaRow] = []
-    for row in rows:
-        try:
-            if row.node not in offline:
-                submit_restart(fleet, row, recreate=recreate)
-        except call_client.DeviceUnreachable:  # the hub notices a power cut only after a while
-            offline.add(row.node)
-            if len(skipped) + 1 == len(rows):
-                raise
-        if row.node in offline:
-            skipped.append(row)
-    if skipped:
-        slots = join_truncated(row.slot for row in skipped)
-        devices = join_truncated(sorted({row.node for row in skipped}))
-        problem = f"did not restart {slots}; offline: {devices}"
-        raise CommandExit(
-            ExitCode.UNREACHABLE, f"{problem}; name those replicas once they are back"
-        )
 
 
 def submit_restart(fleet: Fleet, row: ReplicaRow, *, recreate: bool) -> None:
