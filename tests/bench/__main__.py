@@ -10,10 +10,12 @@ import argparse
 import importlib
 import signal
 import sys
+from contextlib import ExitStack
 from dataclasses import replace
 
 from tests.bench import measure, packages
 from tests.bench.measure import BenchFailed
+lazy from tests.bench import last_release
 
 BENCHES = {
     "deploy": "time to deploy three containers, compared with Podman and Swarm",
@@ -88,6 +90,8 @@ def main() -> int:
             "--no-wait", action="store_true", help="do not wait for idle CPUs (for a smoke test)"
         )
         module.add_arguments(subparser)
+        if hasattr(module, "COMPARED"):
+            last_release.add_argument(subparser)
     args = parser.parse_args()
     if args.name is None and not args.prepare:
         parser.print_help()
@@ -96,7 +100,8 @@ def main() -> int:
         measure.QUIET_WITHIN = measure.QUIET_FOR
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # remove the lab, as after Ctrl-C
     try:
-        with measure.exclusive_lock():
+        with ExitStack() as lock:
+            lock.enter_context(measure.exclusive_lock())
             packages.prepare()
             if args.name in IN_PROCESS:
                 packages.restart_with_packaged_modules()
@@ -104,7 +109,12 @@ def main() -> int:
             if args.prepare:
                 print(programs)
                 return 0
-            report = importlib.import_module(f"tests.bench.{args.name}").run_benchmark(args)
+            module = importlib.import_module(f"tests.bench.{args.name}")
+            if getattr(args, "compare", 0) > 0:
+                lock.close()  # each run takes it
+                report = last_release.compare(args.name, module.COMPARED, args.compare)
+            else:
+                report = module.run_benchmark(args)
     except BenchFailed as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1

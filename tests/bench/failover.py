@@ -46,6 +46,7 @@ NODES, WORKLOADS = 5, 10
 FIRST_PORT = 8100
 MEDIAN_AT_MOST, P95_AT_MOST, LOSSY_AT_MOST = 1.5, 4.0, 8.0
 TIMES_SWARM = 8.0
+COMPARED = "^device failure|answers again|client is served|receives again"
 STRICT_AT_MOST = 6.0
 TIMEOUT = 60.0
 SETTLED_FOR = 4.0  # seconds without a placement change before the next trial

@@ -28,6 +28,7 @@ from tests.support.clients import Load
 
 DEVICES = 3
 BEYOND_AT_MOST = 2.0
+COMPARED = "^rolling update"
 TIMEOUT = 120.0
 SERVICE = "web"
 ROLLOUT = """

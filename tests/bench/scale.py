@@ -56,6 +56,10 @@ STORM_LIMIT = {"storm, false alerts": 0.0, "storm, slowest API response": 2.0}
 LINEAR = ("three waves, CPU of hub", "status, elapsed", "get nodes, elapsed", "fleet page, elapsed")
 """The measurements that may grow only `GROWTH_MAX` times as much as the fleet."""
 GROWTH_MAX = 1.2
+COMPARED = (
+    "^(change to all|status|get nodes|fleet page|broker killed), elapsed$|^three waves, CPU of hub$"
+    "|^(before the waves|enrolled and changed), memory of both$"
+)
 ALERT_WATCH = alert_loop.STARTUP_GRACE + 60.0 + 2 * alert_loop.EVALUATION_INTERVAL
 """Seconds after a broker restart by which an alert with a delay of one minute has fired."""
 API_PROBE_INTERVAL = 0.25

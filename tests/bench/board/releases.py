@@ -61,7 +61,11 @@ def current() -> Release:
 
 
 def baseline() -> Release:
-    """Return the last release, built and unpacked once by its own code, for Debian's Python."""
+    return _unpacked_release(BASELINE, baseline_source())
+
+
+def baseline_source() -> Path:
+    """Return the last release's files, with the packages that its own code has built once."""
     source = debian.CACHE / f"bench-{LAST_RELEASE}"
     source.mkdir(parents=True, exist_ok=True)
     with (source / "lock").open("w") as lock:
@@ -73,7 +77,7 @@ def baseline() -> Release:
             python = str(released_source.cached() / ".venv/bin/python")
             environment = {**os.environ, "PYTHONPATH": str(source)}
             measure.run((python, "-c", PREPARE_SCRIPT), cwd=source, env=environment)
-    return _unpacked_release(BASELINE, source)
+    return source
 
 
 def find_figure(figures: Iterable[Measurement], what: str, who: str = CURRENT) -> Measurement:
