@@ -228,9 +228,9 @@ def _measure_swarm(peer: Swarm, rounds: int) -> list[float]:
     for turn in range(rounds):
         where = {port: _holder(peer, port) for port in PORTS}
         measure.wait_quiet()
-        machine = peer.lab.nodes[len(peer.lab.nodes) - 1 - turn]
+        *survivors, machine = peer.lab.nodes[: len(peer.lab.nodes) - turn]
         lost = [port for port, found in where.items() if found == machine.address]
-        others = [each for each in peer.addresses if each != machine.address]
+        others = [each.address for each in survivors]
         with _probing(lost, others) as probes:
             began = time.time()
             switch.set_machine_link_state(peer.lab, machine, up=False)

@@ -6,14 +6,16 @@ three equally loaded devices in a site. Podman's API service must not be running
 CPU time counts if it ran in between. The containers' own processes, including their init, do not
 count for either system.
 
-Swarm: dockerd, containerd, and a shim and two port proxies per container, on a worker that is not
-the manager. It has no health checks, because Docker would run them inside the containers.
+Swarm: dockerd, containerd, and a shim and two port proxies per container. The machine is one of
+three equally loaded workers, and the manager is a fourth. There are no health checks, because
+Docker would run them inside the containers.
 
-Traffic is the kernel's count for the device's interface in both directions. It is split into mesh
-traffic, which stays on the LAN, and everything else.
+Traffic is the kernel's count for the device's whole interface, in both directions. For Tutti, it is
+also split into mesh traffic, which stays on the LAN, and everything else.
 
 The hub's memory includes its MQTT broker; Swarm's counterpart is the manager. A package's installed
-size includes its Python and its bytecode, but not its dependencies, such as Podman.
+size includes its Python and its bytecode. The size on a device adds all dependencies that Debian's
+base system lacks, for both systems.
 """
 
 import argparse
@@ -22,7 +24,7 @@ import time
 from dataclasses import dataclass
 
 from edge.services import site_dns
-from edge.tools.image.package.debian import NODE_PACKAGE
+from edge.tools.image.package.debian import NODE_PACKAGE, RUNTIME_PACKAGES
 from edge.tools.lab import processes
 from edge.tools.lab.layout import LabMachine
 from tests.bench import fleet as fleets
@@ -36,10 +38,10 @@ WORKLOADS = 5
 FIRST_PORT = 8081
 TIMEOUT = 60.0
 SETTLE_TIME = 30.0  # until the deploy has finished and Podman's service has exited
-MEMORY_AT_MOST, CPU_AT_MOST, WIRE_AT_MOST, MESH_AT_MOST = 47.0, 0.5, 0.5, 8.0
+MEMORY_AT_MOST, CPU_AT_MOST, UPLINK_AT_MOST = 47.0, 0.5, 0.5
 CPU_RATIO_AT_MOST = 0.8
 NODES = 3
-HEADERS, FRAME = 28, 14  # bytes: IP and UDP, Ethernet
+FRAME = 14  # bytes of an Ethernet header
 MESH = """
 nft add table inet bench
 for way in input output; do
@@ -52,10 +54,8 @@ MANAGER, WORKER = 0, 1  # Swarm's machines
 PER_CENT = 100
 BITS, KILO = 8, 1000
 LONG, USUAL = 600.0, 120.0
-ENGINE_PACKAGES = {
-    "tutti": ("podman", "conmon", "netavark", "aardvark-dns"),
-    "swarm": ("docker.io", "containerd"),
-}
+BASE_SYSTEM = ("?priority(required)", "?priority(important)")
+"""The packages that debootstrap installs by default, as apt patterns."""
 
 WORKLOAD = """
 [workload.w{number}]
@@ -72,11 +72,11 @@ health = {{ http = "http://:80/healthz", every = "10s" }}
 class Reading:
     """A snapshot of the counters: CPU seconds and network bytes.
 
-    ``mesh`` is the mesh payload sent; ``wire`` excludes mesh traffic.
+    ``interface`` has all frames in both directions, and ``mesh`` those of the mesh among them.
     """
 
     cpu: float
-    wire: int
+    interface: int
     mesh: int = 0
 
 
@@ -86,7 +86,7 @@ class Cost:
 
     memory: Memory
     cpu: float
-    wire: float
+    interface: float
     mesh: float
 
 
@@ -104,7 +104,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         fleet.lab.run(_device(fleet).name, MESH)
         archive = fleet.save_image()
         folder = fleet.folder / "s"
-        with swarm.swarm(folder, fleet.octet, 2, archive) as peer:
+        with swarm.swarm(folder, fleet.octet, 1 + NODES, archive) as peer:
             _create_services(peer)
             time.sleep(SETTLE_TIME)
             ours, theirs = _observe(fleet, peer, args.seconds)
@@ -113,8 +113,8 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         ("device memory, shared pages counted once", ours.memory.alone, MEMORY_AT_MOST, "MiB"),
         ("device CPU", ours.cpu, CPU_AT_MOST, "%"),
         ("device CPU, against Swarm", ours.cpu / theirs.cpu, CPU_RATIO_AT_MOST, "×"),
-        ("device traffic, excluding the mesh", ours.wire, WIRE_AT_MOST, "kbit/s"),
-        ("mesh traffic, payload sent", ours.mesh, MESH_AT_MOST, "kbit/s"),
+        ("device traffic, against Swarm", ours.interface / theirs.interface, 1.0, "×"),
+        ("device traffic, without the mesh", ours.interface - ours.mesh, UPLINK_AT_MOST, "kbit/s"),
     )
     return Report(
         bench="idle",
@@ -150,9 +150,10 @@ def _create_services(peer: Swarm) -> None:
         port = FIRST_PORT + number
         publish = f"mode=host,target=80,published={port}"
         more = ("--publish", publish, "--constraint", "node.role==worker")
-        peer.docker(*peer.create(f"w{number}", 1, *more))
-    for number in range(WORKLOADS):
-        http_probe.wait_for_response(peer.addresses[WORKER], TIMEOUT, FIRST_PORT + number)
+        peer.docker(*peer.create(f"w{number}", NODES, *more))
+    for address in peer.addresses[WORKER:]:
+        for number in range(WORKLOADS):
+            http_probe.wait_for_response(address, TIMEOUT, FIRST_PORT + number)
 
 
 def _observe(fleet: Fleet, peer: Swarm, seconds: float) -> tuple[Cost, Cost]:
@@ -190,13 +191,28 @@ def _control_plane_memory(fleet: Fleet, peer: Swarm) -> list[Measurement]:
 
 def _sizes() -> list[Measurement]:
     sizes = [(each.name, "tutti", packages.installed_size(each)) for each in packages.PACKAGES]
-    for who, names in ENGINE_PACKAGES.items():
-        kibibytes = measure.run(("dpkg-query", "-W", "-f", "${Installed-Size}\n", *names)).split()
-        sizes.append((" + ".join(names), who, sum(map(int, kibibytes)) / usage.KIB))
+    dependencies = _debian_size(*RUNTIME_PACKAGES, *NODE_PACKAGE.depends)
+    sizes += [
+        ("all on a device", "tutti", packages.installed_size(NODE_PACKAGE) + dependencies),
+        ("all on a device", "swarm", _debian_size("docker.io")),
+    ]
     return [
         Measurement(what=f"installed size, {name}", who=who, unit="MiB", values=(size,))
         for name, who, size in sizes
     ]
+
+
+def _debian_size(*names: str) -> float:
+    """Return the MiB that packages and their dependencies add to Debian's base system."""
+
+    def resolve(*wanted: str) -> set[str]:
+        nothing_installed = ("-o", "Dir::State::status=/dev/null", "-o", "Dir::Cache::pkgcache=")
+        simulate = ("apt-get", "--simulate", *nothing_installed, "--no-install-recommends")
+        return set(re.findall(r"(?m)^Inst (\S+)", measure.run((*simulate, "install", *wanted))))
+
+    added = resolve(*BASE_SYSTEM, *names) - resolve(*BASE_SYSTEM)
+    records = measure.run(("apt-cache", "show", "--no-all-versions", *added))
+    return sum(map(int, re.findall(r"(?m)^Installed-Size: (\d+)", records))) / usage.KIB
 
 
 def _device(fleet: Fleet) -> LabMachine:
@@ -204,13 +220,15 @@ def _device(fleet: Fleet) -> LabMachine:
     return fleet.layout.nodes[0]
 
 
-def resident_pids(fleet: Fleet, node: LabMachine, containers: int = WORKLOADS) -> set[int]:
+def resident_pids(
+    fleet: Fleet, node: LabMachine, containers: int = WORKLOADS, *, has_guard: bool = True
+) -> set[int]:
     """Return the PIDs of edge-node, the guard, dnsmasq and the containers' conmon processes."""
     monitors = fleet.monitors(node)
     if len(monitors) != containers:
         raise BenchFailed(f"expected {containers} conmon, found {len(monitors)}")
     guards = usage.find_processes("guard.sh", f"{node.run}/")
-    if len(guards) != 1:
+    if has_guard and len(guards) != 1:
         raise BenchFailed(f"expected one guard, found {len(guards)}")
     listed = fleet.lab.run(node.name, f"ip netns pids {node.namespace}")
     dns_servers = set(map(int, listed.split())) & usage.find_processes(site_dns.PROCESS_NAME)
@@ -225,28 +243,25 @@ def _read(fleet: Fleet) -> Reading:
     socket_activator = processes.load_process_record(fleet.layout.pid_records_dir / "sockets")
     if socket_activator is None:
         raise BenchFailed("the lab's sockets are gone")
-    spent = usage.cpu(resident_pids(fleet, node)) + usage.children_cpu(socket_activator.pid)
+    spent = usage.precise_cpu(resident_pids(fleet, node)) + usage.children_cpu(socket_activator.pid)
     listed = fleet.lab.run(node.name, "nft list table inet bench")
-    counts = [(int(packets), int(size)) for packets, size in COUNTER.findall(listed)]
-    packets, size = counts[1]  # outgoing
-    ours = sum(size + FRAME * packets for packets, size in counts)
     return Reading(
         cpu=spent,
-        wire=usage.interface_bytes(fleet.agent(node.name)) - ours,
-        mesh=size - HEADERS * packets,
+        interface=usage.interface_bytes(fleet.agent(node.name)),
+        mesh=sum(int(size) + FRAME * int(packets) for packets, size in COUNTER.findall(listed)),
     )
 
 
 def _read_peer(peer: Swarm) -> Reading:
     pids = swarm.pids(peer, WORKER)
-    return Reading(cpu=usage.cpu(pids), wire=usage.interface_bytes(min(pids)))
+    return Reading(cpu=usage.precise_cpu(pids), interface=usage.interface_bytes(min(pids)))
 
 
 def _cost(memory: Memory, before: Reading, after: Reading, took: float) -> Cost:
     return Cost(
         memory=memory,
         cpu=(after.cpu - before.cpu) / took * PER_CENT,
-        wire=(after.wire - before.wire) * BITS / KILO / took,
+        interface=(after.interface - before.interface) * BITS / KILO / took,
         mesh=(after.mesh - before.mesh) * BITS / KILO / took,
     )
 
@@ -257,8 +272,8 @@ def _figures(who: str, cost: Cost) -> tuple[Measurement, ...]:
         ("device memory, PSS", cost.memory.pss, "MiB"),
         ("device memory, shared pages counted once", cost.memory.alone, "MiB"),
         ("device CPU, share of one core", cost.cpu, "%"),
-        ("device traffic, excluding the mesh", cost.wire, "kbit/s"),
-        ("mesh traffic, payload sent", cost.mesh, "kbit/s"),
+        ("device traffic, whole interface", cost.interface, "kbit/s"),
+        ("device traffic, of which the mesh", cost.mesh, "kbit/s"),
     )
     return tuple(
         Measurement(what=what, who=who, unit=unit, values=(value,))

@@ -6,7 +6,9 @@ The image is already pulled; only an environment variable changes. Each device m
 
 Swarm gets three machines and one service with a host port, updated one task at a time by `service
 update`. It does not wait for a task to stay healthy, so it is measured twice: with an equally long
-delay between tasks, and without one.
+delay between tasks, and without one. It reports an update as completed only after a monitoring
+period that follows the last delay, and that is a second longer than the delay. So the two systems
+are compared by the time until the last new container starts, as Podman and Docker record it.
 
 Two clients send requests to each system throughout, each trying all three addresses. A request
 fails if none of them responds.
@@ -16,6 +18,7 @@ import argparse
 import json
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 from tests.bench import fleet as fleets
@@ -39,6 +42,14 @@ healthy_for = "{healthy_for:g}s"
 """
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpdateTimes:
+    """Seconds after the command began."""
+
+    last_started: float
+    reported: float
+
+
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--swarm-rounds", type=int, default=5)
@@ -53,13 +64,17 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     return _report(args, ours, load, _measure_swarm(args) if args.swarm_rounds else {})
 
 
-def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> tuple[list[float], Load]:
+def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> tuple[list[UpdateTimes], Load]:
+    def list_start_times() -> list[float]:
+        return fleets.started_at([e for e in fleet.containers(SERVICE) if e["State"]["Running"]])
+
     fleet.edgectl("deploy", fleet.web(SERVICE, DEVICES, health=True), "--yes")
     limits = ROLLOUT.format(healthy_for=args.healthy_for)
     with clients.load(fleet.addresses) as load:
         took = [
             _timed(
                 lambda n=turn: fleet.edgectl("deploy", _next_manifest(fleet, n, limits), "--yes"),
+                list_start_times,
                 "tutti",
             )
             for turn in range(args.rounds)
@@ -74,7 +89,7 @@ def _next_manifest(fleet: Fleet, turn: int, limits: str) -> str:
     return fleet.lab.manifest(SERVICE, text + limits)
 
 
-def _measure_swarm(args: argparse.Namespace) -> dict[str, tuple[list[float], Load]]:
+def _measure_swarm(args: argparse.Namespace) -> dict[str, tuple[list[UpdateTimes], Load]]:
     results = {}
     with fleets.fleet("--nodes", "1") as host_lab:
         archive = host_lab.save_image()
@@ -84,7 +99,9 @@ def _measure_swarm(args: argparse.Namespace) -> dict[str, tuple[list[float], Loa
             for variant, delay in (("same wait", args.healthy_for), ("no wait", 0.0)):
                 with clients.load(peer.addresses) as load:
                     took = [
-                        _timed(lambda n=turn, d=delay: _update(peer, n, d), "swarm")
+                        _timed(
+                            lambda n=turn, d=delay: _update(peer, n, d), peer.running_at, "swarm"
+                        )
                         for turn in range(args.swarm_rounds)
                     ]
                 results[variant] = took, load
@@ -110,13 +127,26 @@ def _state(peer: Swarm) -> str:
     return str(service.get("UpdateStatus", {}).get("State", "none"))
 
 
-def _timed(change: Callable[[], object], who: str) -> float:
+def _timed(
+    change: Callable[[], object], list_start_times: Callable[[], list[float]], who: str
+) -> UpdateTimes:
     measure.wait_quiet()
-    began = time.monotonic()
+    began = time.time()
     change()
-    took = time.monotonic() - began
-    measure.progress(f"{who}: {took:.2f} s")
-    return took
+    reported = time.time() - began
+    starts = [each - began for each in list_start_times()]
+    if len(starts) != DEVICES or min(starts) < 0:
+        raise BenchFailed(f"{who} has not replaced all containers: {starts}")
+    measure.progress(f"{who}: {reported:.2f} s")
+    return UpdateTimes(last_started=max(starts), reported=reported)
+
+
+def _durations(who: str, updates: list[UpdateTimes], suffix: str = "") -> list[Measurement]:
+    rows = {
+        "rolling update of three devices": tuple(each.reported for each in updates),
+        "until the last new container starts": tuple(each.last_started for each in updates),
+    }
+    return [Measurement(what=k + suffix, who=who, unit="s", values=e) for k, e in rows.items()]
 
 
 def _request_counts(who: str, load: Load, suffix: str = "") -> list[Measurement]:
@@ -133,27 +163,27 @@ def _request_counts(who: str, load: Load, suffix: str = "") -> list[Measurement]
 
 def _report(
     args: argparse.Namespace,
-    ours: list[float],
+    ours: list[UpdateTimes],
     load: Load,
-    theirs: dict[str, tuple[list[float], Load]],
+    theirs: dict[str, tuple[list[UpdateTimes], Load]],
 ) -> Report:
-    what = "rolling update of three devices"
-    total = Measurement(what=what, who="tutti", unit="s", values=tuple(ours))
+    total, started = _durations("tutti", ours)
     beyond = Measurement(
         what="overhead per device, excluding healthy_for",
         who="tutti",
         unit="s",
-        values=tuple((each - DEVICES * args.healthy_for) / DEVICES for each in ours),
+        values=tuple((each - DEVICES * args.healthy_for) / DEVICES for each in total.values),
     )
     targets = [
         Target(what=beyond.what, value=beyond.median, at_most=BEYOND_AT_MOST, unit="s"),
         Target(what="failed requests", value=load.failed, at_most=0, unit=""),
         Target(what="devices unavailable at once", value=load.most_refused, at_most=1, unit=""),
     ]
-    figures = [total, beyond, *_request_counts("tutti", load)]
-    for variant, (values, peer_load) in theirs.items():
-        peer = Measurement(what=f"{what}, {variant}", who="swarm", unit="s", values=tuple(values))
-        figures += [peer, *_request_counts("swarm", peer_load, f", {variant}")]
-        targets.append(measure.ratio(f"{what}, relative to Swarm with {variant}", total, peer, 1.0))
+    figures = [total, started, beyond, *_request_counts("tutti", load)]
+    for variant, (updates, peer_load) in theirs.items():
+        peer_total, peer_started = _durations("swarm", updates, f", {variant}")
+        figures += [peer_total, peer_started, *_request_counts("swarm", peer_load, f", {variant}")]
+        what = f"{started.what}, relative to Swarm with {variant}"
+        targets.append(measure.ratio(what, started, peer_started, 1.0))
     note = f"each device must be healthy for {args.healthy_for:g} s before the next is updated"
     return Report(bench="rollout", figures=tuple(figures), targets=tuple(targets), notes=(note,))
