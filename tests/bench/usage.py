@@ -51,6 +51,11 @@ def memory(pids: Iterable[int]) -> Memory:
     return Memory(rss=rss * KIB / MIB, pss=pss * KIB / MIB, alone=alone * KIB / MIB)
 
 
+def anonymous_memory(pid: int) -> float:
+    """Return the MiB of a process that no file backs. Unlike RSS, it ignores the page cache."""
+    return _totals(pid)["Anonymous"] * KIB / MIB
+
+
 def cpu(pids: Iterable[int]) -> float:
     """Return the CPU seconds used by these processes and their exited children."""
     return sum(_times(pid, OWN_TIMES) + _times(pid, CHILDRENS_TIMES) for pid in pids)
