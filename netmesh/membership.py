@@ -137,6 +137,7 @@ class Membership:
     def set_roster(self, roster: SiteMemberList, now: float) -> list[MeshIoAction]:
         """Set the site's members; those that remain keep their state."""
         self.roster = roster
+        self.prober.set_pace(now, is_relaxed=roster.is_relaxed)
         self.cipher.set_member_keys(roster)
         self.gossip.set_devices(roster.members)
         others = {d: e for d, e in roster.members.items() if d != self.me.device}

@@ -29,6 +29,13 @@ the reply to an incoming one.
 """
 TRIGGERED_PROBE_DELAY = 0.05  # seconds added after an incoming probe triggered ours
 PROBES_PER_INTERVAL = 2
+RELAXED_PROBE_INTERVAL = 1.4
+"""Seconds between probes where nothing can fail over.
+
+A member may be skipped once, and two intervals must be less than `DIRECT_ROUTE_STALE_AFTER`.
+"""
+RELAXED_PROBES_PER_INTERVAL = 7
+"""The same rate as otherwise, so that the members of a large site are probed no less often."""
 RTT_SAMPLE_INTERVAL = 2.0
 """Seconds after which even an active neighbour is probed, to measure the round-trip time."""
 DIRECT_RETRY_INTERVAL = 2.0  # seconds, while an indirect route is in use
@@ -81,6 +88,8 @@ class Prober(Struct, kw_only=True):
     """The site's other devices, sorted by device ID."""
     next_at: float
     has_broker: bool = False
+    is_relaxed: bool = False
+    interval: float = PROBE_INTERVAL
     network: LinkQualityEstimate = field(default_factory=LinkQualityEstimate)
     """The packet loss and round-trip time, estimated over all probes to healthy devices."""
     health: float = 0.0
@@ -102,6 +111,13 @@ class Prober(Struct, kw_only=True):
             soonest = min(soonest, probe.due_at)
         return soonest
 
+    def set_pace(self, now: float, *, is_relaxed: bool) -> None:
+        """Choose how often to probe; see `SiteMemberList.is_relaxed`."""
+        if self.is_relaxed and not is_relaxed:
+            self.next_at = min(self.next_at, now)
+        self.is_relaxed = is_relaxed
+        self.interval = RELAXED_PROBE_INTERVAL if is_relaxed else PROBE_INTERVAL
+
     def extend_deadlines_after_pause(self, seconds: float) -> None:
         """Extend all probe deadlines by the time for which this process was stalled."""
         self.health = min(OVERLOAD_SCORE_MAX, self.health + 2)
@@ -115,7 +131,7 @@ class Prober(Struct, kw_only=True):
         """Send probes to the next devices in the rotation, if the probe interval has passed."""
         if now < self.next_at:
             return []
-        self.next_at = max(self.next_at + PROBE_INTERVAL, now + PROBE_INTERVAL / 2)
+        self.next_at = max(self.next_at + self.interval, now + self.interval / 2)
         sent: list[SendInstruction] = []
         for neighbour in self._pick(now):
             sent += self.probe(neighbour, neighbour.route(now), now)
@@ -136,7 +152,7 @@ class Prober(Struct, kw_only=True):
 
         Overdue probes are left to the next tick, which uses the delay to detect a stalled process.
         """
-        if not self.next_at - PROBE_INTERVAL / 2 <= now < self.next_at:
+        if not self.next_at - self.interval / 2 <= now < self.next_at:
             return []
         self.next_at = now
         sent = self.probe_next_peers(now)
@@ -230,6 +246,8 @@ class Prober(Struct, kw_only=True):
             return False
         if silent_for < self.restart_grace(target):
             return False
+        if self.is_relaxed:  # the long wait for a probe is no sign of a failure
+            silent_for = min(silent_for, now - check.probing_since)
         extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_OVERLOAD_POINT
         is_silent = failure_detector.is_dead(check, silent_for, now, extra)
         return is_silent and failure_detector.has_enough_missed_probes(check, self._paths(target))
@@ -301,6 +319,7 @@ class Prober(Struct, kw_only=True):
     def _pick(self, now: float) -> list[Neighbour]:
         """Return the next devices in the round that were not seen just now."""
         picked: list[Neighbour] = []
+        count = RELAXED_PROBES_PER_INTERVAL if self.is_relaxed else PROBES_PER_INTERVAL
         for _ in range(len(self.neighbours)):
             if not self._queue:
                 self._queue = list(self.neighbours)
@@ -308,15 +327,14 @@ class Prober(Struct, kw_only=True):
             neighbour = self.neighbours.get(self._queue.pop())
             if neighbour is not None and neighbour not in picked and self._is_due(neighbour, now):
                 picked.append(neighbour)
-            if len(picked) == PROBES_PER_INTERVAL:
+            if len(picked) == count:
                 break
         return picked
 
-    @staticmethod
-    def _is_due(target: Neighbour, now: float) -> bool:
+    def _is_due(self, target: Neighbour, now: float) -> bool:
         if not target.is_reachable or target.failure_check is not None:
             return False
-        was_heard = now - target.heard_at < PROBE_INTERVAL / 2
+        was_heard = now - target.heard_at < self.interval / 2
         return not was_heard or now - target.answered_at >= RTT_SAMPLE_INTERVAL
 
 

@@ -37,6 +37,8 @@ class SiteMemberList(Struct, frozen=True, kw_only=True):
     members: Mapping[str, SiteMemberEntry] = frozendict()
     failure_timeout: float = 0.0
     """The operator's seconds of silence before a member is declared dead; 0 for automatic."""
+    is_relaxed: bool = False
+    """Whether nothing at the site waits for a failure to be detected, so probes may be rare."""
 
 
 class Peer(Struct, frozen=True, kw_only=True):

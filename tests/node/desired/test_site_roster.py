@@ -1,6 +1,8 @@
 """The site's roster and placement inputs, from verified documents."""
 
 from edge import trust
+from edge.documents import Document, Plan, PlanSlot
+from edge.documents.voices import Door
 from node.desired import site_config
 from tests.support import builders as a
 
@@ -46,3 +48,20 @@ def test_roster_is_empty_without_a_plan() -> None:
     config = site_config.SiteConfig(ledger=ledger(), port=8445)
     config.refresh()
     assert not config.planned
+
+
+def is_relaxed(plan: Plan, *documents: Document) -> bool:
+    signed = [*a.enrolled(N1, N2), *map(a.signed, documents)]
+    roster = site_config.mesh_member_list(a.ledger_of(signed, me=N1.id), plan, "home", 8445)
+    return roster.is_relaxed
+
+
+def test_probing_is_relaxed_only_while_nothing_depends_on_it() -> None:
+    slot = PlanSlot(slot="web/web.1", node="n1", device=N1.id, version=1, term=1)
+    gateway = Door(site="far", by=N1.id, device=N3.id, number=3, port=9000)
+    assert is_relaxed(a.plan(N1, N2))
+    assert is_relaxed(a.plan(N1, N2), a.site_network(address="", failure_timeout=10.0))
+    assert is_relaxed(a.plan(N1, slots=(slot,)))
+    assert not is_relaxed(a.plan(N1, N2, slots=(slot,)))
+    assert not is_relaxed(a.plan(N1, N2, doors=(gateway,)))
+    assert not is_relaxed(a.plan(N1, N2), a.site_network())
