@@ -12,7 +12,7 @@ from netmesh.view import MeshView, Peer
 from node.desired.observed import ObservedState
 from node.device.sickness import TROUBLE_KEY
 from node.failover import claims
-from node.failover.loop import FailoverLoop
+from node.failover.loop import IDLE_POLL_INTERVAL, STEADY_POLL_INTERVAL, FailoverLoop
 from node.failover.owners import ReplicaOwner
 from node.failover.state_store import STATE_FILE
 from node.lease import protocol
@@ -371,3 +371,40 @@ def test_terms_of_a_deleted_deployment_do_not_overflow_the_state_file(start: Sta
     terms[SLOT] = (7, N2.id)
     loop.step()
     assert start().failover.voter.terms.get(SLOT) == (7, N2.id)
+
+
+def poll_intervals(site: FailoverLoop, count: int) -> list[float]:
+    """Run each iteration when it is due, and return the seconds from each to the next."""
+    intervals = []
+    for _ in range(count):
+        due_at = site.step()
+        intervals.append(round(due_at - clock[0]))
+        clock[0] = due_at
+    return intervals
+
+
+def steady_site(start: Start, **peer) -> FailoverLoop:
+    site = start()
+    site.agent.has_uplink = True
+    fields = {"state": "alive", "has_hub": True, **peer}
+    site.mesh.view = MeshView(at=0.0, peers={N2.id: Peer(device=N2.id, name="n2", **fields)})
+    give(site)
+    return site
+
+
+def test_a_steady_site_polls_rarely_until_something_happens(start: Start) -> None:
+    site = steady_site(start)
+    assert poll_intervals(site, 20)[-2:] == [STEADY_POLL_INTERVAL] * 2
+    clock[0] -= 1.0  # an event wakes the loop before its poll
+    assert poll_intervals(site, 6) == [IDLE_POLL_INTERVAL] * 6
+
+
+@pytest.mark.parametrize("peer", [{"state": "dead"}, {"has_hub": False}, {"is_indirect": True}])
+def test_a_neighbour_in_trouble_keeps_the_polls_frequent(start: Start, peer: dict) -> None:
+    assert max(poll_intervals(steady_site(start, **peer), 30)) == IDLE_POLL_INTERVAL
+
+
+def test_a_device_without_the_hub_keeps_the_polls_frequent(start: Start) -> None:
+    site = steady_site(start)
+    site.agent.has_uplink = False
+    assert max(poll_intervals(site, 30)) == IDLE_POLL_INTERVAL
