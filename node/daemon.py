@@ -223,6 +223,7 @@ class _Daemon:
         """Wait for a signal, prepare the kind of exit that it asks for, and return the signal."""
         await asyncio.sleep(0)  # the first step of each task belongs to the start
         grace = restarts.grace_period(seconds_since_boot() - started_at)
+        self.failover.failover_loop.needed_grace = grace
         received = await signals.get()
         if received == RESTART_SIGNAL and not os.isatty(0):  # Ctrl-C is a stop
             systemd.extend_timeout(restarts.EXIT_TIMEOUT)

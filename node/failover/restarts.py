@@ -13,7 +13,9 @@ from netmesh.gossip import RESTART_GRACE_MAX
 from netmesh.view import MeshView
 from node.lease import extension
 from node.lease.manager import LeaseManager
+from node.lease.protocol import EXTENDED_LEASE_MAX, Voter
 
+LIMIT_GOSSIP_KEY = "extension-limit"
 START_TIME_FACTOR = 2
 """The multiple of the last start's duration to allow; a new release is not in the page cache."""
 RESTART_MARGIN = 4.0
@@ -44,10 +46,20 @@ def apply_announcements(leasing: LeaseManager, own_grace: int, view: MeshView, n
     leasing.restart_grace = max(graces) if voters <= view.alive_devices else 0
 
 
+def agree_on_limit(voter: Voter, own_grace: int, view: MeshView, now: float) -> bytes:
+    """Advance the agreement of `node.lease.limit`; return what to gossip once that is saved."""
+    site = voter.site
+    gossip = {device: view.gossip_body(device, LIMIT_GOSSIP_KEY) for device in site.devices}
+    gossip[voter.me] = voter.limit.gossip(voter.me, site, own_grace)
+    voter.limit.step(site, gossip, EXTENDED_LEASE_MAX, now)
+    return voter.limit.gossip(voter.me, site, own_grace)
+
+
 def unextended_leases(leasing: LeaseManager, grace: int, now: float) -> list[Slot]:
     """Return the replicas whose lease may end during a restart that begins now."""
     held = leasing.held_leases(now).values()
-    return [each.slot for each in held if not extension.is_sufficient(each.until, grace, now)]
+    covered = leasing.voter.limit.cap(leasing.me, grace)
+    return [each.slot for each in held if not extension.is_sufficient(each.until, covered, now)]
 
 
 class PendingRestart(Struct, kw_only=True):
@@ -75,7 +87,8 @@ class PendingRestart(Struct, kw_only=True):
             return True
         alive = view.alive_devices
         votes = [e for e in leasing.voter.promises.values() if e.device in alive and e.until > now]
-        if not all(extension.is_sufficient(each.until, self.grace, now) for each in votes):
+        cap = leasing.voter.limit.cap
+        if not all(extension.is_sufficient(e.until, cap(e.device, self.grace), now) for e in votes):
             self._unextended_at = now
         is_lingering = now < self._unextended_at + VOTER_LINGER
         return not is_lingering and not unextended_leases(leasing, self.grace, now)

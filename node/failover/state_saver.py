@@ -137,6 +137,7 @@ class FailoverStateSaver:
         notes = {slot: JobRunRecord(*each) for slot, each in saved.notes.items()}
         voter = Voter(me=me, terms=dict(saved.promised), notes=notes)
         voter.copy_notes |= self.store.copy_notes | self.store.leader_notes
+        voter.limit.record = self.store.limit
         if is_damaged or self.store.is_uninformed:
             voter.mark_uninformed(now)
         voter.record_lease_length(saved.longest, now)

@@ -21,6 +21,8 @@ class LeaseSurvey(Struct, kw_only=True):
     """When every unknown lease has ended, even that of a device that never answers."""
     lease_ends: dict[str, float] = field(default_factory=dict)
     """Device ID → when the leases that the device held at the time of its answer will end."""
+    limited_ends: dict[str, float] = field(default_factory=dict)
+    """Device ID → an earlier `ends_at`, for the devices whose extensions are limited."""
     next_query_at: float = -math.inf
 
     @property
@@ -34,9 +36,15 @@ class LeaseSurvey(Struct, kw_only=True):
 
     def silent_devices(self, devices: frozenset[str], now: float) -> list[str]:
         """Return the devices whose answer is still needed."""
-        return sorted(devices - self.lease_ends.keys()) if now < self.ends_at else []
+        if now >= self.ends_at:
+            return []
+        silent = devices - self.lease_ends.keys()
+        return sorted(each for each in silent if now < self._lease_end(each))
 
     def is_unknown_lease_possible(self, devices: frozenset[str], now: float) -> bool:
         if now >= self.ends_at:
             return False
-        return any(now < self.lease_ends.get(each, math.inf) for each in devices)
+        return any(now < self._lease_end(each) for each in devices)
+
+    def _lease_end(self, device: str) -> float:
+        return self.lease_ends.get(device, self.limited_ends.get(device, math.inf))

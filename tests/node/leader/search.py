@@ -25,6 +25,7 @@ from edge.placement.quorum import quorum_size
 from node.leader import in_sync
 from node.leader.election import LeaderElection, Local, Site
 from node.leader.messages import LeaderClaim, ProgramReport
+from node.lease.limit import LimitRecord
 from node.lease.manager import LeaseManager, OutgoingLeaseMessage
 from node.lease.protocol import LeaseMessage, LeaseRequest, Voter
 
@@ -64,6 +65,8 @@ class Scenario:
     """Otherwise a disk is restored only while the other voters know the newest list and write."""
     absent: str = ""
     """The voters that stopped answering ``a`` long before the first state, and miss its writes."""
+    limited_voters: str = ""
+    """The voters that have the extension limit. The others ignore it, as release 0.6.0 does."""
 
 
 @dataclass(frozen=True)
@@ -161,7 +164,7 @@ class Search:
 
     def _set_up_site(self) -> State:
         scenario = self.scenario
-        daemons = (self._number(self._new_election(Voter(me=each))) for each in self.names)
+        daemons = (self._number(self._new_election(self._new_voter(each))) for each in self.names)
         state = State(
             now=0.0,
             daemons=tuple(self._adopt(each, 0, 0.0) for each in daemons),
@@ -435,6 +438,7 @@ class Search:
         old = election.leasing.voter
         voter = Voter(me=old.me)
         if action != "wipe":
+            voter.limit = old.limit
             voter.terms.update(old.terms)
             voter.copy_notes.update(old.copy_notes)
         voter.restore_votes(None, None, now)
@@ -446,6 +450,13 @@ class Search:
         document = Voters(fleet="f", site="s", version=version, voters=tuple(members), issued_at=0)
         election.leasing.set_voters(document, now)
         return self._number(election)
+
+    def _new_voter(self, name: str) -> Voter:
+        voter = Voter(me=name)
+        if name in self.scenario.limited_voters:
+            devices = frozenset(self.names)
+            voter.limit.record = LimitRecord(limited=devices, agreed=devices, version=1)
+        return voter
 
     def _new_election(self, voter: Voter) -> LeaderElection:
         scenario = self.scenario

@@ -30,6 +30,12 @@ QUICK = {
     "first-start": Scenario({"write": 1, "elect": 2}, replicas="ab", listed=""),
 }
 LONG = {
+    "limited-reboots": Scenario(
+        {"propose": 1, "write": 1, "reboot": 2, "elect": 1}, limited_voters="abc", **WITNESS
+    ),
+    "limited-restored-disk-and-old-voter": Scenario(
+        {"write": 1, "renew": 1, "restore": 1, "elect": 1}, limited_voters="ab", **WITNESS
+    ),
     "two-lists": Scenario({"propose": 2, "write": 1, "elect": 1}),
     "two-elections": Scenario({"write": 1, "elect": 2}, min_copies=2),
     "two-elections-with-a-witness": Scenario({"propose": 1, "write": 1, "elect": 2}, **WITNESS),

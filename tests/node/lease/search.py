@@ -6,7 +6,7 @@ it can be lost, delayed, reordered and duplicated. All clocks run at the same ra
 
 import pickle
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Literal, NamedTuple
@@ -18,12 +18,16 @@ from edge.documents import Voters
 from edge.names import Slot
 from edge.placement.quorum import quorum_size
 from netmesh.gossip import RESTART_GRACE_MAX
+from netmesh.view import MeshView
 from node.desired.layout_records import Barrier, SiteLayout
+from node.failover import restarts
 from node.failover.barrier import SwitchBarrier
+from node.lease.limit import ExtensionLimit, LimitRecord
 from node.lease.manager import DesiredLease, LeaseManager, OutgoingLeaseMessage
-from node.lease.protocol import LeaseMessage, Voter
+from node.lease.protocol import LeaseMessage, LeaseRequest, Voter
 
 LEASE = 4.0
+LONG_LEASE = 30.0
 START = 1000.0
 """The clock at a scenario's instant 0, when device ``a`` has just got the lease."""
 
@@ -38,12 +42,21 @@ Action = Literal[
     "restore",
     "damage",
     "power-off",
+    "agree",
+    "rollback",
+    "upgrade",
+    "lengthen",
 ]
 """``adopt`` fetches the newest voter list. ``restore`` boots with the disk of instant 0.
+
+``agree`` reads the gossip of all devices about the extension limit. ``rollback`` restarts the
+daemon as release 0.6.0, which has no such limit, and ``upgrade`` as the current one. ``lengthen``
+requests `LONG_LEASE`, as after a deploy.
 
 ``fence`` lets a voter end its votes for the old layout, if it may. The new layout starts once most
 voters are fenced, and needs no lease.
 """
+Gossip = tuple[tuple[str, bytes], ...]
 BARRIER = Barrier(sources=(1,), previous=1, waiting=("db",))
 SWITCH = SiteLayout(revision=2, number=1, first=2, newest=2, changed=("db",))
 """Every device has accepted this switch, and none stops its old container."""
@@ -74,6 +87,12 @@ class Scenario:
     """Otherwise a packet is lost unless it arrives before the next instant."""
     hidden: str = ""
     """The devices that the hub omits from the site's plan."""
+    quick: str = ""
+    """The devices whose daemons start quickly. All ask for the longest extension all the same."""
+    old: str = ""
+    """The devices that run release 0.6.0 at instant 0."""
+    has_agreed: bool = False
+    """Whether the devices have had the time to agree on the extension limit before instant 0."""
 
 
 @dataclass(frozen=True)
@@ -103,9 +122,20 @@ class State(NamedTuple):
 
 
 class Manager(LeaseManager, kw_only=True):
-    """A device's lease manager, with the one fact of its switch that the search changes."""
+    """A device's lease manager, with the facts that the search changes beside it."""
 
     is_fenced: bool = False
+    ignored_limit: LimitRecord | None = None
+    """While release 0.6.0 runs: the record that stays on the disk."""
+
+    def downgrade(self) -> None:
+        """Behave as release 0.6.0 does. Call this again after each input."""
+        self.ignored_limit = self.stored_limit
+        self.voter.limit = ExtensionLimit()
+
+    @property
+    def stored_limit(self) -> LimitRecord:
+        return self.ignored_limit or self.voter.limit.record
 
     def attach_barrier(self) -> SwitchBarrier:
         record = replace(SWITCH, barrier=replace(BARRIER, is_fenced=self.is_fenced))
@@ -171,11 +201,33 @@ class Search:
         for manager in site.values():
             manager.attach_barrier()
             self._apply_documents(manager, self.scenario.lists[0].version, 0.0)
+            if manager.me in self.scenario.old:
+                manager.downgrade()
+        if self.scenario.has_agreed:
+            for now in (0.0, 1.0, START / 2):
+                gossip = self._gossip(site.values())
+                for manager in site.values():
+                    self._agree(manager, gossip, now)
         for peer, request in request_lease(site["a"], START):
             for _, reply in site[peer].receive("a", request, START):
                 site["a"].receive(peer, reply, START)
         assert site["a"].held_leases(START)
         return site
+
+    def _grace(self, name: str) -> int:
+        return restarts.grace_period(1.0) if name in self.scenario.quick else RESTART_GRACE_MAX
+
+    def _gossip(self, managers: Iterable[Manager]) -> Gossip:
+        current = (each for each in managers if each.me and not each.ignored_limit)
+        return tuple(
+            (e.me, e.voter.limit.gossip(e.me, e.voter.site, self._grace(e.me))) for e in current
+        )
+
+    def _agree(self, manager: Manager, gossip: Gossip, now: float) -> None:
+        if not manager.ignored_limit:
+            entries = {name: {restarts.LIMIT_GOSSIP_KEY: body} for name, body in gossip}
+            view = MeshView(at=now, gossip=entries)
+            restarts.agree_on_limit(manager.voter, self._grace(manager.me), view, now)
 
     def _lease_holders(self, state: State) -> list[str]:
         """A lease counts to its very end, because the guard needs the last seconds for the kill."""
@@ -234,7 +286,8 @@ class Search:
         """Give a device an event or a packet's number; return the state and the packets sent."""
         position = self.names.index(name)
         before = state.devices[position]
-        key = (before, step, state.instant, state.newest_list)
+        gossip = self._gossip(self.managers[e] for e in state.devices) if step == "agree" else ()
+        key = (before, step, state.instant, state.newest_list, gossip)
         if key not in self._transitions:
             self._transitions[key] = self._run_device(*key)
         after, sent = self._transitions[key]
@@ -244,7 +297,7 @@ class Search:
         return State(state.instant, devices, state.packets, state.events, state.newest_list), sent
 
     def _run_device(
-        self, number: int, step: Action | int, instant: int, newest_list: int
+        self, number: int, step: Action | int, instant: int, newest_list: int, gossip: Gossip
     ) -> tuple[int, int]:
         if number == OFF or step == "power-off":
             return OFF, 0
@@ -260,6 +313,11 @@ class Search:
                 manager.restart_grace = RESTART_GRACE_MAX if step == "extend" else 0.0
                 messages = request_lease(manager, now)
                 manager.restart_grace = 0.0
+            case "lengthen":
+                messages = request_lease(manager, now, LONG_LEASE)
+            case "agree":
+                self._agree(manager, gossip, now)
+                messages = []
             case "fence":
                 manager.is_fenced |= barrier._may_fence("shop", SWITCH, now)  # noqa: SLF001
                 messages = []
@@ -271,22 +329,29 @@ class Search:
             case _:
                 manager = self._start_daemon(manager, step, now)
                 messages = manager.renew(now)
+        if manager.ignored_limit:
+            manager.downgrade()
+            messages = [(peer, _unmarked(message)) for peer, message in messages]
         sent = {self._number_packet(Packet(manager.me, *each)) for each in messages}
         return self._number_manager(manager), sum(1 << index for index in sent)
 
     def _start_daemon(self, old: Manager, action: Action, now: float) -> Manager:
         """Keep what `FailoverLoop` keeps on the disk and, for a restart, on the tmpfs."""
-        disk = self._initial[old.me].voter if action == "restore" else old.voter
-        voter = Voter(me=old.me)
+        source = self._initial[old.me] if action == "restore" else old
+        disk = source.voter
+        voter = Voter(me=old.me, limit=ExtensionLimit(record=source.stored_limit))
         if action == "damage" or disk.is_uninformed(now):
             voter.mark_uninformed(now)
         if action != "damage":
             voter.terms.update(disk.terms)
             voter.record_lease_length(disk.longest_lease, now)
-        is_fenced = old.is_fenced and action in {"restart", "reboot"}
+        is_restart = action in {"restart", "rollback", "upgrade"}
+        is_fenced = old.is_fenced and (is_restart or action == "reboot")
         manager = Manager(me=old.me, voter=voter, is_fenced=is_fenced)
         manager.attach_barrier()
-        if action == "restart":
+        if action == "rollback" or (source.ignored_limit and action != "upgrade"):
+            manager.downgrade()
+        if is_restart:
             votes = {slot: replace(each, revision=0) for slot, each in old.voter.promises.items()}
             voter.restore_votes(votes or None, old.voter.survey.ends_at, now)
             for lease in old.held_leases(now).values():
@@ -318,8 +383,13 @@ class Search:
         return self._packet_numbers[packet]
 
 
-def request_lease(manager: Manager, now: float) -> list[OutgoingLeaseMessage]:
+def _unmarked(message: LeaseMessage) -> LeaseMessage:
+    """Return a message as release 0.6.0 sends it."""
+    return replace(message, is_extension=None) if isinstance(message, LeaseRequest) else message
+
+
+def request_lease(manager: Manager, now: float, lease: float = LEASE) -> list[OutgoingLeaseMessage]:
     """Acquire or renew the lease. Device ``a`` uses term 1, ``b`` term 2, and so on."""
     term = ord(manager.me) - ord("a") + 1
-    wanted = {Slot("shop/db.1"): DesiredLease(term=term, lease=LEASE)}
+    wanted = {Slot("shop/db.1"): DesiredLease(term=term, lease=lease)}
     return manager.step(wanted, frozenset(manager.holders), now)

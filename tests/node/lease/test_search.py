@@ -1,10 +1,11 @@
 """No order of a small scenario's events and messages lets two copies hold a lease.
 
-Device ``a`` holds a lease of 4 s at instant 0. An extension lasts 61.5 s.
+Device ``a`` holds a lease of 4 s at instant 0. An extension lasts 61.5 s, or 16.5 s if limited.
 """
 
 import pytest
 
+from node.failover import restarts
 from node.failover.barrier import SwitchBarrier
 from node.lease.manager import LeaseManager
 from node.lease.protocol import Voter
@@ -30,12 +31,25 @@ def replacement(before: str, after: str, *instants: int) -> Scenario:
     return Scenario(events + may(after[-1], "request", *instants), (*lists(before), swapped))
 
 
+def limited(events: tuple[Event, ...], **options) -> Scenario:
+    """Begin after the agreement on the extension limit, unless the options prevent that."""
+    defaults = {"quick": "abc", "has_agreed": True, "has_long_delays": False}
+    return Scenario(events, **defaults | options)
+
+
 EXTENSION = may("a", "extend", 1)
 TAKEOVER = may("b", "request", 6)
 FENCES = may("bc", "fence", 1, 5)
 RESTORED_MAJORITY = EXTENSION + may("bc", "restore", 1) + TAKEOVER
+EARLY_TAKEOVER = may("b", "request", 17, 18)
+LATE_TAKEOVER = may("b", "request", 18, 63)
+RESTORES = may("bc", "restore", 1)
 
 QUICK = {
+    "limited": limited(EXTENSION + RESTORES + EARLY_TAKEOVER),
+    "limited-holder-rolls-back": limited(
+        may("a", "rollback", 0) + EXTENSION + RESTORES + EARLY_TAKEOVER
+    ),
     "reboots": Scenario(may("bc", "reboot", 1) + may("b", "request", 1, 5)),
     "restored-majority": Scenario(RESTORED_MAJORITY, has_long_delays=False),
     "restored-only-voter": Scenario(
@@ -76,6 +90,51 @@ QUICK = {
     "switch-after-reboots": Scenario(may("bc", "reboot", 1) + FENCES),
 }
 LONG = {
+    "extension-before-the-agreement": limited(
+        EXTENSION
+        + RESTORES
+        + may("abc", "agree", 2)
+        + may("bb", "agree", 3, 65)
+        + may("b", "reboot", 4, 66)
+        + may("b", "request", 21, 83),
+        has_agreed=False,
+    ),
+    "limited-with-delays": limited(
+        EXTENSION + may("b", "restore", 1) + may("b", "request", 18), has_long_delays=True
+    ),
+    "limited-and-damaged": limited(
+        EXTENSION + may("b", "restore", 1) + may("c", "damage", 1) + EARLY_TAKEOVER
+    ),
+    "limited-and-restarted": limited(EXTENSION + RESTORES + may("b", "restart", 2) + LATE_TAKEOVER),
+    "limited-switch": limited(EXTENSION + RESTORES + may("bc", "fence", 17, 18)),
+    **{
+        f"limited-{names}-roll-back": limited(
+            may(names, "rollback", 0) + EXTENSION + RESTORES + EARLY_TAKEOVER
+        )
+        for names in ("ab", "ac", "bc")
+    },
+    "limited-all-roll-back": limited(
+        may("abc", "rollback", 0)
+        + EXTENSION
+        + may("b", "restore", 1)
+        + may("c", "reboot", 1)
+        + LATE_TAKEOVER
+    ),
+    "limited-all-roll-back-and-return": limited(
+        may("abc", "rollback", 0)
+        + EXTENSION
+        + may("bc", "upgrade", 2)
+        + may("bc", "reboot", 3)
+        + may("b", "request", 20, 65)
+    ),
+    **{
+        f"limit-with-old-{name}": limited(EXTENSION + RESTORES + LATE_TAKEOVER, old=name)
+        for name in "abc"
+    },
+    "limit-with-a-slow-holder": limited(EXTENSION + RESTORES + LATE_TAKEOVER, quick="bc"),
+    "limited-holder-is-removed": limited(
+        EXTENSION + RESTORES + may("bc", "adopt", 1) + LATE_TAKEOVER, lists=lists("abc", "bc")
+    ),
     "switch-and-takeover": Scenario(may("ab", "request", 5) + FENCES),
     "switch-and-restarts": Scenario(may("bc", "restart", 1, 5) + may("a", "request", 5) + FENCES),
     "switch-and-restored-majority": Scenario(
@@ -149,6 +208,17 @@ def test_the_search_finds_an_overlap_without_a_safeguard(monkeypatch, name, safe
     assert Search(QUICK[name]).run().overlap
 
 
+def test_the_search_finds_an_overlap_if_only_the_holder_obeys_the_limit(monkeypatch):
+    monkeypatch.setattr(Voter, "_exceeds_limit", lambda *_: False)
+    assert Search(QUICK["limited-holder-rolls-back"]).run().overlap
+
+
+@pytest.mark.long
+def test_the_search_finds_an_overlap_if_the_agreement_ignores_earlier_extensions(monkeypatch):
+    monkeypatch.setattr(restarts, "EXTENDED_LEASE_MAX", 0.0)
+    assert Search(LONG["extension-before-the-agreement"]).run().overlap
+
+
 def test_the_search_finds_an_overlap_if_a_fenced_voter_still_votes(monkeypatch):
     def _is_outdated(*_):
         return False
@@ -179,3 +249,18 @@ def test_a_disk_from_before_two_voter_changes_is_the_documented_exception():
     events = may("abb", "adopt", 1) + may("a", "restore", 1) + may("ab", "request", 70)
     assert Search(Scenario(events, lists("a", "ab", "b"))).run().overlap
     assert not Search(Scenario(events, lists("a", "ab"))).run().overlap
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "change", [may("abc", "rollback", 0) + EXTENSION, may("a", "lengthen", 1)], ids=["old", "lease"]
+)
+def test_a_majority_restored_to_before_a_downgrade_or_a_longer_lease_is_the_documented_exception(
+    change,
+):
+    assert Search(limited(change + RESTORES + EARLY_TAKEOVER)).run().overlap
+
+
+def test_one_disk_from_before_a_longer_lease_is_that_exception_even_without_the_limit():
+    events = may("a", "lengthen", 1) + may("b", "restore", 1) + TAKEOVER
+    assert Search(Scenario(events, has_long_delays=False)).run().overlap
