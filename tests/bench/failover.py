@@ -10,7 +10,11 @@ device. A mosquitto_sub has been connected to each broker for 30 s.
 
 ``--database-trials``: the shop's PostgreSQL runs as a `leader` workload on three devices, and its
 leader's device fails. Then Patroni and etcd run on the same devices. This also measures the latency
-of a commit and the memory use, beside a single PostgreSQL.
+of a commit and the memory use, beside a single PostgreSQL. Patroni's latency is measured with its
+replication in WireGuard tunnels like Tutti's, and without them.
+
+``--boot-trials``: both databases lose the power of all devices, and the primary's device stays off.
+The time runs from the power-on of the other two until the first commit.
 
 ``--trials``: five devices run ten single-replica workloads, without a floating address. The time
 ends at the first HTTP 200 from any other device. The following applies only to these trials.
@@ -66,6 +70,7 @@ PORTS = tuple(range(FIRST_PORT, FIRST_PORT + WORKLOADS))
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--client-trials", type=int, default=7, help="none with --strict or --loss")
     parser.add_argument("--database-trials", type=int, default=5, help="the same")
+    parser.add_argument("--boot-trials", type=int, help="by default one, with --database-trials")
     parser.add_argument("--trials", type=int, default=10)
     parser.add_argument("--nodes", type=int, default=NODES)
     parser.add_argument("--swarm-rounds", type=int, default=3)
@@ -79,8 +84,9 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     reports = []
     if args.client_trials and not (args.strict or args.loss):
         reports.append(failover_client.run_trials(args.client_trials))
-    if args.database_trials and not (args.strict or args.loss):
-        reports.append(failover_database.run_trials(args.database_trials))
+    boots = min(args.database_trials, 1) if args.boot_trials is None else args.boot_trials
+    if (args.database_trials or boots) and not (args.strict or args.loss):
+        reports.append(failover_database.run_trials(args.database_trials, boots))
     if args.trials:
         reports.append(_measure_workloads(args))
     if not reports:

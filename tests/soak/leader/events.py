@@ -246,6 +246,8 @@ class Result(NamedTuple):
     outage: float
     limit: float
     lost: frozenset[str]
+    database_outage: float
+    """The longest time without a commit on any device."""
 
 
 def run_event(shop: LeaderShop, event: str, within: float = PATIENCE) -> Result:
@@ -276,7 +278,7 @@ def measure(
         f" {len(lost)} of {len(shop.acknowledged())} writes lost,"
         f" recovered after {time.monotonic() - outcome.began_at:.0f} s"
     )
-    return Result(outage, outcome.limit, lost)
+    return Result(outage, outcome.limit, lost, direct)
 
 
 def run_control(shop: LeaderShop) -> frozenset[str]:
