@@ -33,7 +33,7 @@ from tests.bench.board import releases
 from tests.bench.board.releases import BASELINE
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
-from tests.support import transfers
+from tests.support import labs, transfers
 from tests.support.transfers import REMOTE_FILE, SINK_PORT, SOURCE_PORT
 
 RATIO_MAX = 1.3
@@ -116,6 +116,10 @@ def _shape_link(fleet: Fleet, node: str, args: argparse.Namespace) -> None:
     ends = {machine.namespace: "eth0", fleet.layout.switch_namespace: machine.port}
     for namespace, interface in ends.items():
         measure.run(("tc", "-n", namespace, "qdisc", "add", "dev", interface, *limit))
+    # TCP would take many seconds to forget what the old connection to the broker has measured.
+    fleet.lab.lab("restart", node)
+    command = ("exec", "files", "--", "true")
+    labs.wait(lambda: fleet.lab.edgectl(*command, code=None).returncode == 0, "the new connection")
 
 
 def _running_processes(fleet: Fleet) -> set[int]:
