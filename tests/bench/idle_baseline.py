@@ -60,6 +60,9 @@ def run_benchmark(args: argparse.Namespace) -> Report:
                 manifest = fleet.lab.manifest("workloads", _manifest_text(fleet, site, title))
                 fleet.edgectl("deploy", manifest, "--yes", "--timeout=5m")
             figures += _observe(fleet, sites, args.samples, title)
+            if title == NO_FAILOVER:  # a change of `failover` would wait for the old site's upgrade
+                for site in sites:
+                    fleet.remove(f"fixed-{site}")
     targets = []
     for title, limit in CPU_RATIO_AT_MOST.items():
         ratio = releases.find_figure(figures, f"{title}: {CPU_RATIO}")
@@ -82,7 +85,8 @@ def _add_site(fleet: Fleet, site: str, release: Release) -> Fleet:
 def _manifest_text(fleet: Fleet, site: str, title: str) -> str:
     if title == TUNNELS:
         return SERVICE.format(site=site)
-    text = idle.manifest_text(fleet.image).replace('"five"', f'"five-{site}"')
+    name = f"fixed-{site}" if title == NO_FAILOVER else f"five-{site}"
+    text = idle.manifest_text(fleet.image).replace('"five"', f'"{name}"')
     if title == NO_FAILOVER:
         text = re.sub("failover = .*", 'failover = "none"', text)
     return text.replace("\nreplicas", f'\nsites = ["{site}"]\nreplicas')
