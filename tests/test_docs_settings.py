@@ -1,6 +1,7 @@
-"""The manifests of "Choose your settings" behave in the simulator as the page says."""
+"""The files that the manual recommends for each size of site behave as it says."""
 
 import json
+import re
 
 import pytest
 from click.testing import CliRunner
@@ -9,7 +10,7 @@ from edge import manifest
 from edge.tools.ctl.commands.simulate import simulate
 from tests.support import manual
 
-ONE, TWO, LEADER = manual.code_blocks("start/choose-settings.md", "toml")
+(TWO,) = manual.code_blocks("guides/site-sizes.md", "toml")
 THREE = TWO.replace('failover = "available"\n', "")
 """The page describes this manifest as an edit of the one for two devices."""
 DATABASE = "shop/db~shop-1"
@@ -40,9 +41,17 @@ def database(text):
     return next(each.template for each in workloads if each.name == "db")
 
 
-@pytest.mark.parametrize("text", [ONE, TWO, THREE, LEADER], ids=["one", "two", "three", "leader"])
+@pytest.mark.parametrize("text", [TWO, THREE], ids=["two", "three"])
 def test_each_manifest_is_complete_and_backs_up_its_database(text):
     assert database(text).backup
+
+
+def test_getting_started_uses_no_term_of_the_lease_protocol():
+    pages = (page for page in (manual.DOCS / "start").glob("*.md") if page.name != "tutorial.md")
+    terms = re.compile(r"(?i)\b(?:voter|lease|taker|term|quorum|fencing|witness|strict)s?\b")
+    found = {page.name: terms.findall(page.read_text()) for page in pages}
+    assert 0 < len(found) <= 6
+    assert {name: words for name, words in found.items() if words} == {}
 
 
 @pytest.mark.slow

@@ -64,7 +64,7 @@ def _install_advice(name: str, extra: str) -> str:
     spec = f"'tutti-edge[{extra}]'"
     if find_spec("pip") is not None:
         return f"{problem}; install it with: {sys.executable} -m pip install {spec}"
-    advice = "create a virtual environment as in docs/start/install.md, then run"
+    advice = "create a virtual environment as in docs/guides/installation.md, then run"
     return f"{problem}; {advice}: pip install {spec}"
 
 

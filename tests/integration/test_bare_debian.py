@@ -1,4 +1,4 @@
-"""Installation on bare Debian machines, following docs/start/first-fleet.md.
+"""Installation on bare Debian machines, following docs/start/install.md.
 
 `./dev night` builds the packages, boots VMs and installs with apt. Unlike the lab, these machines
 use only cgroup v2, managed by systemd.

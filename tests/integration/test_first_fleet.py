@@ -1,4 +1,4 @@
-"""The commands of docs/start/first-fleet.md, with the real apt repository.
+"""The commands of docs/start/install.md, with the real packages and the real apt repository.
 
 One throwaway root file system is the laptop, and another is both the server and the device.
 tests/stock/test_first_fleet.py runs the same commands under systemd.
@@ -22,10 +22,14 @@ LAPTOP = "192.0.2.30"
 REPOSITORY = f"http://{LAPTOP}"
 
 
+@pytest.fixture(scope="module")
+def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return releases.build_release(tmp_path_factory.mktemp("release") / "dist")
+
+
 @pytest.fixture
-def machines(tmp_path: Path) -> Iterator[tuple[Root, Root]]:
+def machines(tmp_path: Path, dist: Path) -> Iterator[tuple[Root, Root]]:
     """Return the server, and the laptop with a release in /root/dist."""
-    dist = releases.build_release(tmp_path / "dist")
     with machine(tmp_path / "server") as server, machine(tmp_path / "laptop") as laptop:
         shell(server, f"ip link add eth0 type veth peer name eth0 netns {laptop.pid}")
         for root, address in ((server, HUB), (server, DEVICE), (laptop, LAPTOP)):
@@ -34,19 +38,32 @@ def machines(tmp_path: Path) -> Iterator[tuple[Root, Root]]:
         yield server, laptop
 
 
-def test_first_fleet_commands_work(machines: tuple[Root, Root]) -> None:
+def add_repository(server: Root, laptop: Root, running: ExitStack) -> None:
+    serve(laptop, running, "busybox", "httpd", "-f", "-h", "/root/dist")
+    wait(lambda: http_status(server, f"{REPOSITORY}/InRelease") == "200", "the repository")
+    for root in (server, laptop):
+        shell(root, first_fleet.ADD_REPOSITORY.replace("URL", REPOSITORY))
+
+
+@pytest.mark.parametrize("source", ["files", "repository"])
+def test_first_fleet_commands_work(machines: tuple[Root, Root], dist: Path, source: str) -> None:
     server, laptop = machines
+    install_hub = first_fleet.INSTALL_HUB
+    install_edgectl = first_fleet.INSTALL_EDGECTL.replace("sudo ", "")
     with ExitStack() as running:
-        serve(laptop, running, "busybox", "httpd", "-f", "-h", "/root/dist")
-        wait(lambda: http_status(server, f"{REPOSITORY}/InRelease") == "200", "the repository")
-        for root in machines:
-            shell(root, first_fleet.ADD_REPOSITORY.replace("URL", REPOSITORY))
-        hub_output = shell(server, first_fleet.INSTALL_HUB)
+        if source == "files":
+            server.copy(*dist.glob("tutti-hub_*_amd64.deb"), "/root/")
+            laptop.copy(*dist.glob("tutti-edgectl_*_amd64.deb"), "/root/")
+        else:
+            add_repository(server, laptop, running)
+            install_hub = first_fleet.from_repository(install_hub)
+            install_edgectl = first_fleet.from_repository(install_edgectl)
+        hub_output = shell(server, install_hub)
         serve(server, running, "edge-hub", "run")
-        shell(laptop, first_fleet.INSTALL_EDGECTL.replace("sudo ", ""))
+        shell(laptop, install_edgectl)
         first_fleet.create_fleet(laptop, server, hub_output, running)
         assert "Hello from " in shell(laptop, first_fleet.REQUEST)
 
-    key_files = {"root.key", "operator.key", "shop.recovery"}
+    key_files = {"root.key", "operator.key", "acme.recovery"}
     assert key_files <= {Path(each).name for each in laptop.changed()}
     assert not key_files & {Path(each).name for each in server.changed()}

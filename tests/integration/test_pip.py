@@ -1,4 +1,4 @@
-"""Installation with pip as in docs/start/install.md, with one extra per role.
+"""Installation with pip as in docs/guides/installation.md, with one extra per role.
 
 It uses a wheel or a git URL, on a machine that has nothing of this checkout on its path.
 """

@@ -90,7 +90,7 @@ def test_tutorial_commands_work_verbatim(tmp_path: Path, podman: str) -> None:
 
 def test_cold_rooms_tutorial_leads_to_a_chart_and_a_notification(tmp_path: Path) -> None:
     (tmp_path / "docs").symlink_to(manual.DOCS)
-    script = shell_commands((manual.DOCS / "start/cold-rooms.md").read_text())
+    script = shell_commands((manual.DOCS / "guides/cold-rooms.md").read_text())
     script = script.replace("mktemp -d", f"mktemp -d -p {tmp_path}")
     output = run_isolated(
         script.replace("edgectl lab down", f"{CHART_CHECK}edgectl lab down"), tmp_path

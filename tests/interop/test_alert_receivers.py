@@ -1,13 +1,8 @@
 """Alert notifications to Debian 13's Alertmanager and ntfy, unpacked and run on loopback."""
 
 import json
-import socket
-import subprocess
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from urllib.request import urlopen
 
 import pytest
 from msgspec.structs import replace
@@ -17,43 +12,14 @@ from hub.alerts.notifications import delivery
 from hub.alerts.notifications.outbox import Notification
 from hub.alerts.notifications.receivers import Webhook
 from hub.alerts.notifications.transports import RejectedError
-from tests.support.labs import wait
-from tests.support.receivers import HERE
+from tests.support.alert_servers import get, serving, unpack_servers
 
 ROW = AlertRow(id="1", kind="workload-down", text="shop/db is *down*: grün", began_at=1.0)
 
 
 @pytest.fixture(scope="module")
 def root(tmp_path_factory) -> Path:
-    """The unpacked programs and their libraries; Debian 12 has no ntfy."""
-    folder = tmp_path_factory.mktemp("receivers") / "root"
-    include = "--include=ntfy,prometheus-alertmanager"
-    subprocess.run(("mmdebstrap", "--variant=extract", include, "trixie", folder), check=True)
-    for name in ("lib", "lib64"):
-        if not (folder / name).is_symlink():
-            (folder / name).symlink_to(f"usr/{name}")
-    return folder
-
-
-@contextmanager
-def serving(root: Path, *command: str, health: str) -> Iterator[str]:
-    """Run a server whose last option takes its address; yield its URL."""
-    with socket.create_server((HERE, 0)) as free:
-        address = f"{HERE}:{free.getsockname()[1]}"
-    with subprocess.Popen(("chroot", root, *command, address)) as process:
-        try:
-            wait(lambda: get(f"http://{address}{health}"), "the server to start", within=60)
-            yield f"http://{address}"
-        finally:
-            process.kill()
-
-
-def get(url: str) -> str:
-    try:
-        with urlopen(url, timeout=60) as response:  # noqa: S310 - always http
-            return response.read().decode()
-    except OSError:
-        return ""
+    return unpack_servers(tmp_path_factory.mktemp("receivers") / "root")
 
 
 def send(webhook: Webhook, row: AlertRow) -> None:

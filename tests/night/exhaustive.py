@@ -871,7 +871,16 @@ EXAMPLES_PARTS = {
         12,
         "tutorials and README",
         integration("tutorial first_fleet readme api_example"),
-        ("README.md", "docs/start", "docs/examples/api", "edge/tools/ctl/commands"),
+        (
+            *("README.md", "docs/start", "docs/guides/cold-rooms.md", "docs/examples/api"),
+            "edge/tools/ctl/commands",
+        ),
+    ),
+    "getting-started": Part(
+        12,
+        "the six pages from nothing to production, with a failover and two restores",
+        integration("getting_started"),
+        ("docs/start", "edge/tools/ctl/commands"),
     ),
     "cold-rooms": Part(
         30,
@@ -968,9 +977,9 @@ DEBIAN_PARTS = {
     "stock-13": Part(20, "the same on Debian 13", stock(13, STOCK_SYSTEM), PACKAGES),
     "stock-13-first-fleet": Part(
         20,
-        '"Your first fleet" from the apt repository on Debian 13',
+        "a first fleet from the apt repository on Debian 13",
         stock(None, "first_fleet"),
-        (*PACKAGES, "docs/start/first-fleet.md"),
+        (*PACKAGES, "docs/start/install.md", "docs/guides/installation.md"),
     ),
     "stock-12-network": Part(
         25,

@@ -168,6 +168,7 @@ RELEASE_PARTS = {
         "the tutorials, a Compose stack, Prometheus, API and MQTT clients, and the workflows",
         (
             *on_labs(
+                "getting_started",
                 "tutorial::tutorial_commands_work_verbatim[podman5]",
                 "tutorial::cold_rooms_tutorial_leads_to_a_chart_and_a_notification",
                 "readme",

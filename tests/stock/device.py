@@ -1,4 +1,4 @@
-"""An unmodified Debian in QEMU that joins a lab's hub as docs/start/install.md describes."""
+"""An unmodified Debian in QEMU that joins a lab's hub as docs/guides/installation.md describes."""
 
 import re
 import shlex

@@ -1,4 +1,4 @@
-"""docs/start/first-fleet.md on Debian 13, from a signed apt repository that the host serves.
+"""docs/start/install.md on Debian 13, from a signed apt repository that the host serves.
 
 To save time, one new guest is the server, the device and, under another account, the laptop.
 """
@@ -56,11 +56,13 @@ def test_a_fleet_is_installed_from_the_repository(new_guest: Device, repository_
         return [row["state"] for row in rows]
 
     run("root", first_fleet.ADD_REPOSITORY.replace("URL", repository_url))
-    hub_output = run("root", f"{first_fleet.INSTALL_HUB} || {WAIT_FOR_HUB}")
-    run("root", first_fleet.INSTALL_EDGECTL.replace("sudo ", ""))
+    install_hub = first_fleet.from_repository(first_fleet.INSTALL_HUB)
+    hub_output = run("root", f"{install_hub} || {WAIT_FOR_HUB}")
+    run("root", first_fleet.from_repository(first_fleet.INSTALL_EDGECTL).replace("sudo ", ""))
     run(OPERATOR, first_fleet.WRITE_PASSPHRASE)
-    join = first_fleet.join_command(run(OPERATOR, first_fleet.init_command(hub_output)))
+    run(OPERATOR, first_fleet.init_command(hub_output))
     run(OPERATOR, first_fleet.RECOVERY)
+    join = first_fleet.join_command(run(OPERATOR, first_fleet.CREATE_TOKEN))
     run("root", f"{join} || [ $? = {STILL_STARTING} ]")
     new_guest.wait(lambda: states() == ["ready"], "the device is ready")
     registry = new_guest.lab.registry

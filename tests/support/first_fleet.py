@@ -1,21 +1,38 @@
-"""The commands of docs/start/first-fleet.md, and machines on which to run them.
+"""The commands that install a hub and enrol a device in docs/start, and machines to run them on.
 
 The machines have no systemd and no internet access, so these functions start the daemons and
 mirror Docker Hub.
 """
 
 import json
+import re
 from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 
-from tests.support import manual
+from tests.support import manual, recipes
 from tests.support.bare_root import Root, bare_root
 from tests.support.install_guide import STORAGE, find_one, http_status, serve
 from tests.support.labs import wait
 
-ADD_REPOSITORY, INSTALL_HUB, INSTALL_EDGECTL, INIT, RECOVERY, LIST_NODES, DEPLOY, REQUEST = (
-    manual.code_blocks("start/first-fleet.md", "sh")
-)
+_, INSTALL_HUB, INSTALL_EDGECTL, INIT, RECOVERY = manual.code_blocks("start/install.md", "sh")
+ADD_REPOSITORY = "\n".join(recipes.lines("guides/installation.md#add-the-apt-repository"))
+(ENCRYPTED_TOKEN,) = recipes.lines("start/first-site.md#enrol-the-devices")
+CREATE_TOKEN = ENCRYPTED_TOKEN.replace(" --encrypt", "")
+"""A bare root has no ext4. tests/stock/test_encryption.py joins with `--encrypt`."""
+(LIST_NODES,) = recipes.lines("start/first-site.md#enrol-the-devices", 1)
+DEPLOY = """\
+cat > hello.toml <<'EOF'
+name = "hello"
+
+[workload.web]
+image = "docker.io/library/busybox:1.37"
+command = ["sh", "-c", "echo Hello from $EDGE_NODE > /tmp/index.html; exec httpd -f -h /tmp"]
+every = "*"
+ports = ["8080:80"]
+health = { http = "http://:80/" }
+EOF
+edgectl deploy hello.toml --yes"""
+REQUEST = "edgectl ps\ncurl -sS http://192.0.2.20:8080/"
 HUB = "192.0.2.10"
 DEVICE = "192.0.2.20"
 PASSPHRASE_FILE = "$HOME/passphrase"
@@ -60,12 +77,17 @@ def shell(root: Root, script: str) -> str:
     return output
 
 
+def from_repository(script: str) -> str:
+    """Make a script install packages by name instead of from files."""
+    return re.sub(r"\./(tutti-\w+)_\*_amd64\.deb", r"\1", script)
+
+
 def init_command(hub_output: str) -> str:
     return INIT.replace("FINGERPRINT", find_one(r"^fingerprint +(\S+)", hub_output))
 
 
-def join_command(init_output: str) -> str:
-    return find_one(r"^echo .*", init_output)
+def join_command(token_output: str) -> str:
+    return find_one(r"^echo .*", token_output)
 
 
 def wait_for_device(laptop: Root) -> None:
@@ -76,11 +98,11 @@ def wait_for_device(laptop: Root) -> None:
 
 
 def create_fleet(laptop: Root, device: Root, hub_output: str, running: ExitStack) -> None:
-    """Follow the page from `fleet init` until the web server is deployed."""
+    """Follow the pages from `fleet init` until a device is ready, and deploy a web server."""
     wait(lambda: http_status(laptop, f"https://{HUB}:8443/v1/hub") == "200", "the hub")
-    join = join_command(shell(laptop, init_command(hub_output)))
+    shell(laptop, init_command(hub_output))
     shell(laptop, RECOVERY)
-    shell(device, join)
+    shell(device, join_command(shell(laptop, CREATE_TOKEN)))
 
     device.run("mkdir", "-p", "/run/podman")
     socket = "unix:///run/podman/podman.sock"

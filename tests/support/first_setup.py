@@ -1,6 +1,6 @@
 """Sets up a fleet from scratch as the manuals describe, counting commands and time.
 
-`tutti` follows docs/start/first-fleet.md, but saves a machine by running edgectl on the hub.
+`tutti` follows docs/start/install.md, but saves a machine by running edgectl on the hub.
 `swarm` follows Docker's manual, with Debian's package.
 Configuring the lab's plain-HTTP registry is not counted for either. With Tutti, that includes the
 approval of the devices, because only approved ones get a registry's settings.

@@ -1,4 +1,4 @@
-"""Runs the servers of docs/start/install.md on a bare root, and queries them."""
+"""Runs the servers of docs/guides/installation.md on a bare root, and queries them."""
 
 import re
 from contextlib import ExitStack
@@ -7,7 +7,7 @@ from tests.support.bare_root import Root
 from tests.support.hubs import PATIENCE
 from tests.support.labs import ROOT
 
-PAGE = (ROOT / "docs/start/install.md").read_text()
+PAGE = (ROOT / "docs/guides/installation.md").read_text()
 URL, REGISTRY = "https://127.0.0.1:8443", "127.0.0.1:5000"
 STORAGE = f"""\
 version: 0.1

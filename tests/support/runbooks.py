@@ -6,6 +6,7 @@ import re
 import select
 import shlex
 import socket
+import subprocess
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -78,7 +79,7 @@ class Laptop:
             streams=(terminal, stdout, terminal),
         )
         try:
-            screen = _answer_prompts(master, process)
+            screen = answer_prompts(master, process)
         finally:
             process.kill()
             os.close(master)
@@ -94,9 +95,14 @@ class Laptop:
         return json.loads(self.edgectl(*words, "-o", "json", code=code).stdout)
 
 
-def _answer_prompts(terminal: int, process: programs.ForkedProgram) -> str:
+def answer_prompts(
+    terminal: int,
+    process: programs.ForkedProgram | subprocess.Popen[bytes],
+    timeout: float = COMMAND_TIMEOUT,
+) -> str:
+    """Answer a program's prompts until it ends, and return what its terminal has shown."""
     screen = ""
-    deadline = time.monotonic() + COMMAND_TIMEOUT
+    deadline = time.monotonic() + timeout
     while time.monotonic() < deadline:
         has_ended = process.poll() is not None
         if select.select([terminal], [], [], 0.05)[0]:

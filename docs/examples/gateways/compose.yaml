@@ -1,4 +1,4 @@
-# An energy gateway at each customer. The guide is docs/guides/customers.md.
+# An energy gateway at each customer. The guide is docs/guides/examples.md.
 # Needs a Modbus meter, a restic REST server in BACKUP_SERVER, and two backup secrets for each site.
 name: energy
 

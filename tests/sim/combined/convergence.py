@@ -38,7 +38,7 @@ class Cause(StrEnum):
     )
     OUTSIDE_HOURS = "a workload is outside its hours (guides/deploy.md#operating-hours)"
     UNKNOWN_TAKEOVER = "a move to another site left a duplicate (concepts/failover.md#limitations)"
-    NEED_STOPPED = "a dependency is stopped at a site (guides/customers.md#stop-a-site)"
+    NEED_STOPPED = "a dependency is stopped at a site (guides/hold-and-stop.md#stop-a-site)"
 
 
 PLACEMENT_CAUSES = {Cause.NO_DEVICE, Cause.NO_SECRET, Cause.NO_VALUE, Cause.DATA_ELSEWHERE}
@@ -661,8 +661,8 @@ def _count_waiting_port_users(
 def _devices_reserved_by_stop(facts: Facts, slot: str, free: set[str]) -> set[str]:
     """Return the free devices of each site whose stopped replicas can have the port on them all.
 
-    "Its host ports stay reserved" (guides/customers.md#stop-a-site), and no container shows where
-    a replica is that has never started.
+    "Its host ports stay reserved" (guides/hold-and-stop.md#stop-a-site), and no container shows
+    where a replica is that has never started.
     """
     started = {each.slot for each in facts.simulation.container_runs}
     stopped = Counter(

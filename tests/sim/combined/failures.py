@@ -91,7 +91,7 @@ class Allowance(StrEnum):
     STARTS_EMPTY = "a replica without `replicate` has left its data (guides/volumes.md#placement)"
     BLUE_GREEN_VOLUME = "blue and green share a volume (reference/manifest.md#rollout-rules)"
     HELD_ON_OLDER = (
-        "a site is held on an older revision (guides/customers.md#hold-a-site-on-a-revision)"
+        "a site is held on an older revision (guides/hold-and-stop.md#hold-a-site-on-a-revision)"
     )
     JUST_RESUMED = "a device has resumed (concepts/failover.md#when-a-strict-replica-can-run-twice)"
     JOB_MOVED = "the next device has repeated an attempt (guides/jobs.md#stop-and-drain)"

@@ -27,7 +27,7 @@ APT_PROXY_FILE = "apt.conf"
 HTTPS_PORT = 443
 FIND_PIP_INSTALLATION = f"PATH=$PATH:{DEFAULT_VENV}/bin"
 NO_PACKAGE = (
-    "no package for $m; install edge-node with pip, as docs/start/install.md describes,"
+    "no package for $m; install edge-node with pip, as docs/guides/installation.md describes,"
     " and run this command again"
 )
 

@@ -89,7 +89,7 @@ def test_a_system_without_a_package_needs_a_pip_installation(tmp_path, dpkg, is_
         text=True,
     )
     assert (done.returncode, done.stdout) == ((0, "seed = 1\n") if is_installed else (1, ""))
-    assert ("docs/start/install.md" in done.stderr) is not is_installed
+    assert ("docs/guides/installation.md" in done.stderr) is not is_installed
 
 
 @pytest.mark.parametrize("hub", ["https://a$(echo b)", "https://a 'b';c", "https://[::1]"])
