@@ -11,7 +11,7 @@ unlocking.
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -51,9 +51,10 @@ class HubProxy(Struct, kw_only=True):
         has_failed = False
         while True:
             try:
-                async with (
-                    await self._listen(_hub, self.port),
-                    await self._listen(hub_connection.broker_address, self.port + 1),
+                # `async with` would wait for the neighbours' connections, which never end.
+                with (
+                    closing(await self._listen(_hub, self.port)),
+                    closing(await self._listen(hub_connection.broker_address, self.port + 1)),
                 ):
                     self.is_listening = True
                     if has_failed:
