@@ -214,9 +214,12 @@ def test_the_search_finds_an_overlap_if_only_the_holder_obeys_the_limit(monkeypa
 
 
 @pytest.mark.long
+@pytest.mark.timeout(900)
 def test_the_search_finds_an_overlap_if_the_agreement_ignores_earlier_extensions(monkeypatch):
     monkeypatch.setattr(restarts, "EXTENDED_LEASE_MAX", 0.0)
-    assert Search(LONG["extension-before-the-agreement"]).run().overlap
+    events = EXTENSION + RESTORES + may("acbb", "agree", 2) + may("b", "agree", 3)
+    events += may("b", "reboot", 4) + may("b", "request", 21)
+    assert Search(limited(events, has_agreed=False)).run().overlap
 
 
 def test_the_search_finds_an_overlap_if_a_fenced_voter_still_votes(monkeypatch):
