@@ -123,13 +123,14 @@ def _set_aside(folder: Path) -> list[str]:
     """Rename a folder, or remove it if it contains no file."""
     if not folder.exists():
         return []
-    if not any(names for _, _, names in folder.walk()):
-        shutil.rmtree(folder)
-        return []
     numbered = (folder.with_name(f"{folder.name}{SET_ASIDE_SUFFIX}{n}") for n in itertools.count(1))
     target = next(each for each in numbered if not each.exists())
     folder.rename(target)
     files.sync_folder(folder.parent)
+    if not any(names for _, _, names in target.walk()):
+        # In edge-node.service, the folder of the emergency reserve is a mount point, and stays.
+        shutil.rmtree(target, ignore_errors=True)
+        return []
     advice = "delete that folder if you do not need its files"
     if fscrypt.key_identifier(target):
         advice = (

@@ -3,6 +3,7 @@
 import itertools
 import os
 import shutil
+import subprocess
 import time
 from dataclasses import replace
 
@@ -178,6 +179,18 @@ def test_power_cut_at_any_step_ends_encrypted_and_keeps_the_old_store(disk, sett
     assert not open_device(settings).is_locked
     assert (settings.state / device.KEYS_FILE).read_bytes() != plain_keys
     assert [each.read_bytes() for each in disk.path.glob("containers.*/volume")] == [b"old data"]
+
+
+def test_empty_store_is_replaced_while_its_reserve_is_a_mount_point(disk, settings):
+    """So it is in edge-node.service, if the daemon has started before the join file arrived."""
+    reserve = settings.containers / "storage/tutti-reserve"
+    reserve.mkdir(parents=True)
+    subprocess.run(["mount", "--bind", reserve, reserve], check=True)
+    try:
+        prepare_disk.prepare(settings, JOIN)
+        assert disk_key.is_encrypted(settings.containers)
+    finally:
+        subprocess.run(["umount", *disk.path.rglob(reserve.name)], check=True)
 
 
 def test_plain_join_file_undoes_the_preparation(disk, settings):

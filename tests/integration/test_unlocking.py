@@ -178,7 +178,8 @@ def test_a_reboot_waits_until_an_unlocker_is_online(site):
     assert not exchange.request_file.exists()
     site.move(SHOP, "n1")
     site.hardware.end_split()
-    wait(exchange.request_file.exists, "the reboot begins", within=TIMEOUT)
+    wait(lambda: outputs or exchange.request_file.exists(), "the reboot begins", within=TIMEOUT)
+    assert not outputs, outputs[0].stderr
     exchange.write_record(Record(system="package", request=exchange.take_request().id))
     site.power_cycle("n1")
     reboot.join()
