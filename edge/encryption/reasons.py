@@ -24,7 +24,7 @@ class Reason(StrEnum):
 
 _HUB_TEXTS: Mapping[str, str] = frozendict(
     {
-        Reason.HUB_AT_SITE: "the hub runs at the same site, and could be stolen with it",
+        Reason.HUB_AT_SITE: "the hub may not unlock it, because it runs at the same site",
         Reason.PRIVATE_ADDRESS: "the hub sees only a private address, which identifies no site",
         Reason.PROXY: "it reaches the hub through a proxy or VPN, which a thief could use too",
         Reason.SHARED_ADDRESS: "several sites share its address",

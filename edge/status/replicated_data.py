@@ -135,7 +135,8 @@ def _without_sick_copies(
     copies = tuple(each for each in unit.copies if each.node not in sick)
     if len(copies) >= required_copies(deployments, unit.slot):
         return replace(unit, copies=copies)
-    problem = f"the standby on {join_truncated(lost)} is sick"
+    names = join_truncated(lost)
+    problem = f"the standbys on {names} are sick" if lost[1:] else f"the standby on {names} is sick"
     return replace(unit, copies=copies, is_behind=True, problem=problem)
 
 

@@ -122,7 +122,7 @@ def wait_for_restarts(fleet: Fleet, names: Collection[str]) -> None:
             e.name for e in rows if e.encryption and not e.encryption.is_locked and e.reporting
         }
         pending = join_truncated(each for each in names if each not in unlocked)
-        return f"{pending} still locked or restarting" if pending else ""
+        return f"waiting for {pending} to restart unlocked" if pending else ""
 
     condition = Precondition(name="the unlock", obstacle=obstacle, max_interval=MAX_POLL_INTERVAL)
     loop.wait(condition, loop.periodic(fleet.hub.nodes), RESTART_TIMEOUT)

@@ -134,6 +134,8 @@ def _confirm(
             continue
         option = "--address with the site's present address" if has_moved else "--yes"
         problem = f"did not unlock {names}: confirm it in a terminal, or add {option}"
+        if expected:
+            problem = f"did not unlock {names}: {expected} is not the present address; see above"
         failures.append(CommandExit(ExitCode.FAILURE, problem))
 
 
