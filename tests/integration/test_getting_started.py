@@ -134,6 +134,7 @@ def test_the_pages_lead_to_two_encrypted_sites_that_survive_failures(tmp_path: P
         undo_a_mistake(reader)
 
         nodes = (row for row in reader.lab.rows("get", "nodes") if row["state"] == "ready")
-        assert {row["name"] for row in nodes if row["encryption"]} == set(DEVICES.values())
+        encrypted = {row["name"] for row in nodes if "tutti.encrypted" in row["labels"]}
+        assert encrypted == set(DEVICES.values())
         assert {row["site"] for row in reader.lab.rows("ps")} == {"shop-1", "shop-2"}
         assert reader.typed == getting_started.shell_blocks()
