@@ -159,6 +159,10 @@ def test_the_hub_alone_unlocks_a_device_with_a_damaged_slot_file_and_a_wrong_clo
 
 
 def test_a_reboot_waits_until_an_unlocker_is_online(site):
+    def is_connected() -> bool:
+        return not site.lab.edgectl("logs", "till/web@n1", code=None).returncode
+
+    wait(is_connected, "n1 reaches the hub after its last boot", within=TIMEOUT, every=1)
     machine = site.hardware.layout.machine("n1")
     exchange = Exchange(Settings(state=machine.state, run=machine.run / "node"))
     exchange.updater_folder.mkdir(exist_ok=True)
