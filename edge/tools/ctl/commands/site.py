@@ -23,9 +23,6 @@ from edge.tools.ctl.apply.site_keys import FAILURE_TIMEOUT_MIN
 from edge.tools.ctl.commands.site_hours import manage_hours
 from edge.tools.ctl.commands.site_import import import_sites
 from edge.tools.ctl.commands.site_remove import remove_site
-from edge.tools.ctl.failover import initial_voters, voter_status, voters
-from edge.tools.ctl.failover.voter_status import VoterStatus
-from edge.tools.ctl.failover.voters import VoterChangeRequest
 from edge.tools.ctl.fleet import approval, sites
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
@@ -41,6 +38,9 @@ from edge.trust import authority
 from edge.trust.sites import signed_zone
 from edge.util.text_utils import join_truncated
 from edge.util.units import format_exact_duration
+lazy from edge.tools.ctl.failover import initial_voters, voter_status, voters
+lazy from edge.tools.ctl.failover.voter_status import VoterStatus
+lazy from edge.tools.ctl.failover.voters import VoterChangeRequest
 
 DNS_CONFIRMATION_TIMEOUT = 10.0
 """Seconds to wait for the devices to report that they answer DNS."""

@@ -12,19 +12,19 @@ from edge.errors import ConfigError, StoreError
 from edge.names import deployment_of
 from edge.placement.backups import password_secrets
 from edge.secrets import secret_values
-from edge.tools.ctl.actions import site_data, site_removal, wipes
-from edge.tools.ctl.actions.site_archive import Receipt, SiteArchive
-from edge.tools.ctl.actions.site_data import SiteData
 from edge.tools.ctl.apply import site_changes
-from edge.tools.ctl.commands.secret import prepare_secret_encryption
-from edge.tools.ctl.commands.shared.revocation_advice import print_rotation_advice
 from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.options import DURATION_PARAM, GlobalOptions, global_options, yes_option
 from edge.tools.ctl.output import terminal
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
-from edge.tools.ctl.secrets.sealed import OPERATOR_PREFIX, PlainSecret
 from edge.util.text_utils import join_truncated
+lazy from edge.tools.ctl.actions import site_data, site_removal, wipes
+lazy from edge.tools.ctl.actions.site_archive import Receipt, SiteArchive
+lazy from edge.tools.ctl.actions.site_data import SiteData
+lazy from edge.tools.ctl.commands.secret import prepare_secret_encryption
+lazy from edge.tools.ctl.commands.shared.revocation_advice import print_rotation_advice
+lazy from edge.tools.ctl.secrets.sealed import OPERATOR_PREFIX, PlainSecret
 
 
 class RemovalRequest(Struct, frozen=True, kw_only=True):

@@ -135,6 +135,13 @@ def test_commands_defer_imports_that_are_not_needed_yet(arguments, later):
     assert loaded & (later | RARELY_NEEDED) == set()
 
 
+def test_site_commands_do_not_load_what_only_site_remove_needs():
+    """Exports, backups and secrets would add a hundred modules to every `site set`."""
+    code = "import sys, edge.tools.ctl.commands.site; print(*sys.modules)"
+    loaded = set(subprocess.check_output([sys.executable, "-c", code], text=True).split())
+    assert loaded & {"edge.tools.ctl.actions.site_data", "edge.tools.ctl.commands.secret"} == set()
+
+
 def test_command_server_preloads_the_deploy_modules():
     """Otherwise each fork imports them again, which takes a tenth of a deploy's time."""
     code = (
