@@ -2,6 +2,9 @@
 
 The devices exist only in the hub's memory, and pages are requested without a network. Targets use
 the minimum of several rounds, to reduce the effect of other load on the machine.
+
+Two more fleets have 1,000 and 10,000 sites with one device, a value and opening hours. Half of the
+sites are closed, and a tenth are offline. They show how the pages and the alert rules grow.
 """
 
 import argparse
@@ -11,11 +14,19 @@ import itertools
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
+from msgspec.structs import replace
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
 
+from edge import health
+from edge.documents import SiteRecord
+from edge.model import Hours
+from edge.util.units import HOUR
+from hub.alerts import detection
+from hub.api import health_rows, rollout_rows
 from hub.api.guard import Endpoint
 from hub.api.polling import SLEEP_MAX_SECONDS, LongPoller
 from hub.dashboard.model import snapshot
@@ -25,17 +36,22 @@ from hub.dashboard.routes import Dashboard
 from hub.intake.work_queue import ChangeNotifier
 from tests.bench import measure
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
-from tests.support import asgi, corner_shops
+from tests.support import asgi, builders, corner_shops
 from tests.support.corner_shops import STORE, Shops
 
 FIRST_AT_MOST, SEARCH_AT_MOST, WALLS_AT_MOST = 0.3, 0.2, 10.0
 OK = 200
 CHANGE_EVERY = 0.2
 """Seconds between two reports that change the fleet's state."""
+SITE_PAGES = ("/", "/sites/s2", "/nodes/s2-gate", "/deployments/energy", "/wall")
+SITE_ROUNDS = 3
+GROWTH_MAX = 2.0
+"""How much faster than the fleet a time may grow; a large fleet does not fit the CPU's caches."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--devices", type=int, default=10_000)
+    parser.add_argument("--sites", type=int, default=1000, help="also measured at ten times this")
     parser.add_argument("--rounds", type=int, default=15)
     parser.add_argument("--walls", type=int, default=50)
     parser.add_argument(
@@ -82,7 +98,76 @@ class Hub:
 
 def run_benchmark(args: argparse.Namespace) -> Report:
     hub = _hub(args.devices)
-    return asyncio.run(_measure(hub, args))
+    report = asyncio.run(_measure(hub, args))
+    small = _measure_sites(args.sites)
+    large = _measure_sites(10 * args.sites)
+    growth = (
+        Target(what=f"{a.what}, ratio", value=b.least / a.least, at_most=10 * GROWTH_MAX, unit="")
+        for a, b in zip(small, large, strict=True)
+    )
+    figures = (*report.figures, *small, *large)
+    return Report(bench="pages", figures=figures, targets=(*report.targets, *growth))
+
+
+def _measure_sites(count: int) -> list[Measurement]:
+    """Time the snapshot that all pages share, the alert rules, and each page by itself."""
+    shops = _site_fleet(count)
+    gc.freeze()
+    take_snapshot = partial(snapshot.take_snapshot, shops.state, DashboardExtras(), shops.now)
+    taken = replace(take_snapshot(), shows_values=True)
+    jobs: dict[str, Callable[[], object]] = {
+        "snapshot": take_snapshot,
+        "alert rules": partial(_detect_problems, shops),
+    }
+    for path in SITE_PAGES:
+        jobs[f"page {path}"] = partial(render_page, path, "", taken, shops.now)
+        page = render_page(path, "", taken, shops.now)
+        if page is None or page.status != OK:
+            raise BenchFailed(f"there is no page {path}")
+    return [
+        Measurement(what=what, who=f"{count} sites", unit="s", values=_cpu_times(job))
+        for what, job in jobs.items()
+    ]
+
+
+def _cpu_times(job: Callable[[], object]) -> tuple[float, ...]:
+    times = []
+    for _ in range(SITE_ROUNDS):
+        began = time.process_time()
+        job()
+        times.append(time.process_time() - began)
+    return tuple(times)
+
+
+def _detect_problems(shops: Shops) -> object:
+    rollouts = rollout_rows.take_rollout_snapshot(shops.state, shops.now)
+    rows = health_rows.collect_rows(shops.state, shops.now, rollouts)
+    return detection.detect(health.find_problems(rows), rows)
+
+
+def _site_fleet(count: int) -> Shops:
+    shops = Shops()
+    morning = corner_shops.at("8:00")
+    poller = builders.workload("poller", every="site", env={"LIMIT": "@{limit}"})
+    shops.add_document(builders.deployment("energy", workloads=(poller,), issued_at=morning))
+    for number in range(count):
+        site = f"s{number}"
+        (device,) = shops.site(site, ("gate",))
+        shops.run(device, f"energy/poller~{site}")
+        record = SiteRecord(
+            fleet=corner_shops.FLEET,
+            site=site,
+            version=1,
+            issued_at=morning,
+            timezone="UTC",
+            hours=Hours(opens="0 7 * * *", lasts=(5 if number % 2 else 13) * HOUR),
+            values={"limit": str(number)},
+        )
+        shops.add_document(record)
+    shops.settle()
+    for number in (*range(1, count, 2), *range(0, count, 10)):
+        shops.silence(f"s{number}-gate", corner_shops.at("12:05"))
+    return shops
 
 
 def _hub(devices: int) -> Hub:

@@ -8,6 +8,7 @@ A second revision then changes one shop's value, and goes through all waves.
 Another fleet has 200 customers, each with one gateway and 20 values of its own.
 
 The last fleets import 1, 100 and 1,000 such customers from a spreadsheet, and deploy to them.
+They also time the commands that change and show sites, beside `get nodes`.
 """
 
 import argparse
@@ -100,6 +101,14 @@ VALUES_PER_CUSTOMER = 20
 CUSTOMER_KEYS = tuple(f"setting-{number}" for number in range(VALUES_PER_CUSTOMER - 1))
 IMPORT_LINES = VALUES_PER_CUSTOMER + 10  # a line for each column
 REVISION_JITTER_BYTES = 16  # the time and the name of the canary differ in length
+SITE_COMMANDS = {
+    "site hours": ("site", "hours", "s?*", "--opens", "0 7 * * mon-sat", "--lasts", "13h"),
+    "site set": ("site", "set", "s0", "limit=5000"),
+    "get nodes": ("get", "nodes"),
+    "get sites": ("get", "sites"),
+    "describe site": ("describe", "site", "s0"),
+    "status": ("status",),
+}
 CUSTOMER_MANIFEST = """
 name = "energy"
 
@@ -186,6 +195,10 @@ def _import_targets(meters: dict[int, Meter]) -> Iterator[Target]:
             small, large = samples(what, "s")[-2:]
             target = _required(f"{what}, ratio", large / small, counts[-1] / counts[-2], "")
             yield replace(target, is_required=what.endswith("elapsed"))
+        for what in SITE_COMMANDS:
+            small, large = samples(f"{what}, elapsed", "s")[-2:]
+            limit = counts[-1] / counts[-2]
+            yield Target(what=f"{what}, ratio", value=large / small, at_most=limit, unit="")
     sizes = samples("revision", "B")
     yield _required("revision, growth", max(sizes) - min(sizes), REVISION_JITTER_BYTES, "B")
     yield _required("repeated import, signed", max(samples("repeated import, signed", "")), 0, "")
@@ -245,6 +258,10 @@ def _measure_import(count: int) -> Meter:
         _time_command(meter, "deploy", "deploy", str(path), "--yes", f"--timeout={TIMEOUT:.0f}s")
         with open_fleet() as fleet:
             meter.note("revision", len(fleet.sign(fleet.snapshot.deployments()["energy"])), "B")
+        meter.settle()
+        for what, argv in SITE_COMMANDS.items():
+            with meter.step(what, "hub", "edgectl"):
+                list(_edgectl(*argv))
     return meter
 
 
