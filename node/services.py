@@ -245,7 +245,7 @@ class ServiceRegistry:
         if first == replication_triggers.CONNECTION_PREFIX:
             self.replication.load().accept(descriptor)
         elif first == unlock_triggers.CONNECTION_PREFIX:
-            await lan_unlocking.answer(self._daemon.agent.device, reader, descriptor)
+            await lan_unlocking.answer(self._daemon.agent, reader, descriptor)
         elif self.sharing.loaded:  # otherwise nothing was offered
             await self.sharing.loaded.accept(reader, descriptor)
 

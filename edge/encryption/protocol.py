@@ -38,7 +38,7 @@ class UnlockRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     token: Short = ""
     """The ID of the join token, from a device that is not enrolled yet."""
     proof: Short = ""
-    """Shows the hub that the device is unlocked (`unlocked_proof`)."""
+    """Shows the unlocker that the device is unlocked (`unlocked_proof`)."""
     signature: Short = ""
 
 
@@ -67,7 +67,7 @@ class Requester:
     def request(
         self, slot: KeySlot | None, *, token: str = "", pair: sealing.PairKey | None = None
     ) -> UnlockRequest:
-        """Return a signed request; ``pair`` is the key of the device's `seal` key and the hub's."""
+        """Return a signed request; ``pair`` is shared by the `seal` key and the unlocker's key."""
         request = UnlockRequest(
             device=self._device,
             reply_key=self._reply_key.public,
@@ -88,12 +88,12 @@ class Requester:
 
 
 def unlocked_proof(pair: sealing.PairKey, reply_key: str) -> str:
-    """Return a value that only the hub and the holder of the encrypted `seal` key can compute."""
+    """Return a value that only the unlocker and the holder of the encrypted `seal` key know."""
     return sealing.to_text(pair.derive(PROOF_PREFIX + reply_key.encode()))
 
 
 def is_from_unlocked_device(
-    request: UnlockRequest, ledger: Ledger, hub: sealing.SigningKey
+    request: UnlockRequest, ledger: Ledger, unlocker: sealing.SigningKey | sealing.OpeningKey
 ) -> bool:
     """Return whether a request that passed `check_device` proves that its device is unlocked.
 
@@ -102,7 +102,7 @@ def is_from_unlocked_device(
     member = ledger.members[request.device].member
     if member.version > 1 or not labels.is_encrypted(ledger.labels_of(request.device)):
         return False
-    expected = unlocked_proof(hub.pair_key(member.keys.seal), request.reply_key)
+    expected = unlocked_proof(unlocker.pair_key(member.keys.seal), request.reply_key)
     return hmac.compare_digest(expected.encode(), request.proof.encode())
 
 

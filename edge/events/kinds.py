@@ -106,6 +106,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "moved": EventKind(
         "device", "The device learned that a replica moved between two other devices at its site."
     ),
+    "neighbour-unlocked": EventKind("device", "This device let a neighbour unlock its disk."),
     "network-trial": EventKind(
         "device", "The device tried new network settings, kept them, or returned to the old ones."
     ),

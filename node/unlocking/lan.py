@@ -9,6 +9,7 @@ The first byte arrives before that filter is set, so the caller must repeat a ra
 import asyncio
 import os
 import socket
+from collections.abc import Mapping
 from contextlib import suppress
 
 import msgspec
@@ -19,6 +20,7 @@ from edge.encryption.protocol import MESSAGE_MAX_BYTES, UnlockReply, UnlockReque
 from edge.util import decoding
 from netmesh import addresses, netlink
 from netmesh.view import Address, MeshView
+from node.desired.agent import Agent
 from node.device.device import Device
 from node.unlocking.triggers import CONNECTION_PREFIX
 
@@ -57,7 +59,7 @@ async def ask_neighbour(address: Address | None, request: UnlockRequest) -> Unlo
     return UnlockReply()
 
 
-async def answer(device: Device, reader: asyncio.StreamReader, descriptor: int) -> None:
+async def answer(agent: Agent, reader: asyncio.StreamReader, descriptor: int) -> None:
     """Answer the request on a connection, if it comes from the LAN. The caller limits the time."""
     with socket.socket(fileno=os.dup(descriptor)) as connection:
         local = connection.getsockname()[0]
@@ -70,11 +72,23 @@ async def answer(device: Device, reader: asyncio.StreamReader, descriptor: int) 
         if await reader.readexactly(CHALLENGE_BYTES) != challenge:
             return
         if request := decoding.try_decode(await _read_frame(reader), UnlockRequest):
-            reply = protocol.answer_as_neighbour(request, _own_keys(device), device.ledger)
-            connection.sendall(_frame(msgspec.json.encode(reply)))
+            connection.sendall(_frame(msgspec.json.encode(_build_reply(agent, request))))
 
 
-def _own_keys(device: Device) -> protocol.Openers:
+def _build_reply(agent: Agent, request: UnlockRequest) -> UnlockReply:
+    """Return the reply, and record an unlock, which a stolen or revoked device does not report."""
+    keys = _own_keys(agent.device)
+    ledger = agent.ledger
+    reply = protocol.answer_as_neighbour(request, keys, ledger)
+    if reply.sealed_key and not protocol.is_from_unlocked_device(
+        request, ledger, keys[request.unlocker]
+    ):
+        name = ledger.members[request.device].member.name
+        agent.emit_event("neighbour-unlocked", name, f"{agent.device.name} unlocked {name}")
+    return reply
+
+
+def _own_keys(device: Device) -> Mapping[str, sealing.SigningKey | sealing.OpeningKey]:
     identity = device.identity
     return {
         sealing.exchange_of(identity.public.sign): identity.sign,

@@ -123,7 +123,9 @@ class SlotKeeper(OptionalService):
         """Rehearse the slots of the online neighbours; return whether all have passed."""
 
         async def rehearse(slot: KeySlot) -> bool:
-            reply = await self._context.ask_neighbour(slot, self._requester.request(slot))
+            pair = self._context.agent.device.identity.seal.pair_key(slot.unlocker.key)
+            request = self._requester.request(slot, pair=pair)
+            reply = await self._context.ask_neighbour(slot, request)
             return self._record_rehearsal(slot, reply)
 
         self._update_slots(self._stored)

@@ -104,6 +104,13 @@ def test_a_neighbour_unlocks_a_device_which_then_gets_a_slot_for_a_remote_hub(si
         assert site.last_unlocker(device) in SITE
 
 
+def test_a_neighbour_records_each_unlock_but_no_rehearsal(site):
+    recorded = [text for each in SITE for text in site.events(each, "neighbour-unlocked")]
+    for device in SITE:
+        assert f"{site.last_unlocker(device)} unlocked {device}" in recorded
+    assert len(recorded) == len(set(recorded))  # each device has booted once
+
+
 def test_a_neighbour_does_not_answer_through_a_router(site):
     def is_answered(ttl: int) -> bool:
         arguments = (str(site.state("n1")), site.lab.address("n2"), str(ttl))
@@ -234,9 +241,25 @@ def test_only_an_approved_neighbour_gets_a_slot(site):
     site.wait_for("n1", neighbours=["n2", "n3", "n4"])
 
 
-def test_a_revoked_device_stays_locked_on_its_own_lan(site):
+def test_an_unlock_by_an_offline_neighbour_after_a_revocation_reaches_the_hub(site):
+    def count_unlocks() -> int:
+        lines = site.lab.edgectl("events", "-o", "json").stdout.splitlines()
+        events = [json.loads(each) for each in lines]
+        return sum((e["kind"], e["subject"]) == ("neighbour-unlocked", "n4") for e in events)
+
+    site.wait_for("n4", neighbours=list(SITE))
+    assert not count_unlocks()
     site.hardware.power_off("n4")
+    site.lab.lab("cut", "broker")
     site.lab.edgectl("node", "revoke", "n4", "--yes")
+    site.power_on("n4")
+    wait(lambda: site.has_key("n4"), "the unlock", within=TIMEOUT)
+    site.hardware.power_off("n4")
+    site.lab.lab("heal")
+    wait(count_unlocks, "the event", within=TIMEOUT, every=1)
+
+
+def test_a_revoked_device_stays_locked_on_its_own_lan(site):
     wait(lambda: not any("n4" in site.unlockers(e) for e in SITE), "the removal of its slots")
     site.power_on("n4")
     site.assert_stay_locked("n4", hub_problem=Reason.REVOKED)

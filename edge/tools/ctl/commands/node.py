@@ -316,8 +316,8 @@ def revoke(
 def _warn_of_remaining_data(fleet: Fleet, devices: Collection[str]) -> None:
     if all(is_encrypted(fleet.ledger.labels_of(each)) for each in devices):
         terminal.print_message(
-            "note: this data stays encrypted on the disk, which only"
-            " `edgectl node unlock --mounted` can then open"
+            "note: this data stays encrypted on the disk. Once the neighbours have received the"
+            " revocation, only `edgectl node unlock --mounted` can open it"
         )
     else:
         terminal.print_message(

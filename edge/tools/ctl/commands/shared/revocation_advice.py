@@ -14,6 +14,7 @@ from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.tools.ctl.output import terminal
 from edge.tools.ctl.secrets import registry_logins
+from edge.util.text_utils import join_truncated
 
 
 def print_data_loss(fleet: Fleet, devices: Collection[str]) -> bool:
@@ -60,6 +61,7 @@ def print_revocation_advice(fleet: Fleet, devices: set[str]) -> None:
 
 def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
     """Print which of the fetched secrets and registry logins revoked devices can still read."""
+    _warn_of_offline_unlockers(fleet, devices)
     names = {name for name, copies in fleet.ledger.secrets.items() if devices & copies.keys()}
     for rejection in fleet.snapshot.rejected.values():  # such as a removed operator's
         copy = rejection.document
@@ -86,6 +88,19 @@ def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
         command = error_responses.login_command(registry)
         advice = f"{condition}change the password at the registry, then {command}"
         terminal.print_message(f"{subject} held the login for {registry}: {advice}")
+
+
+def _warn_of_offline_unlockers(fleet: Fleet, devices: set[str]) -> None:
+    """Name the neighbours that still unlock a revoked device, because they cannot be notified."""
+    ledger = fleet.ledger
+    sites = {ledger.site_of(each) for each in devices if is_encrypted(ledger.labels_of(each))}
+    neighbours = (e for e in fleet.snapshot.nodes() if e.site in sites and e.id not in devices)
+    if offline := [e.name for e in neighbours if not e.reporting and e.state != "revoked"]:
+        terminal.print_message(
+            f"warning: the revocation has not reached {join_truncated(offline)}, which can still"
+            " unlock a revoked device on the site's LAN; `edgectl events` shows such an unlock"
+            " once the hub is reachable again"
+        )
 
 
 def _describe_exposure(fleet: Fleet, devices: set[str]) -> str:

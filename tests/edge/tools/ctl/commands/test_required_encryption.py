@@ -105,3 +105,12 @@ def test_a_revocation_says_when_the_secrets_of_an_encrypted_device_are_exposed(s
     assert site.run("node revoke e1 --yes") == 0
     (advice,) = (each for each in site.err.splitlines() if "shop/password" in each)
     assert "encrypted" in advice
+
+
+def test_a_revocation_names_the_neighbours_that_it_has_not_reached(site):
+    encrypted_devices.add_approved(site, "e1")
+    encrypted_devices.add_approved(site, "online")
+    encrypted_devices.enrol(site, "absent")
+    assert site.run("node revoke e1 --yes") == 0
+    (warning,) = (each for each in site.err.splitlines() if "absent" in each)
+    assert "online" not in warning
