@@ -17,7 +17,7 @@ MAX_PLAUSIBLE_EVENT_AGE = 400 * DAY
 A longer time means that its clock was set meanwhile, as on boards without a hardware clock.
 """
 
-NEIGHBOUR_EVENT_KINDS = frozenset({"alive", "dead", "leaving", "unknown"})
+NEIGHBOUR_EVENT_KINDS = frozenset({"alive", "dead", "leaving", "neighbour-unlocked", "unknown"})
 """Kinds of event in which a device reports on a neighbouring device."""
 
 

@@ -245,7 +245,7 @@ def test_an_unlock_by_an_offline_neighbour_after_a_revocation_reaches_the_hub(si
     def count_unlocks() -> int:
         lines = site.lab.edgectl("events", "-o", "json").stdout.splitlines()
         events = [json.loads(each) for each in lines]
-        return sum((e["kind"], e["subject"]) == ("neighbour-unlocked", "n4") for e in events)
+        return sum(e["kind"] == "neighbour-unlocked" and e["peer"] == "n4" for e in events)
 
     site.wait_for("n4", neighbours=list(SITE))
     assert not count_unlocks()
