@@ -4,6 +4,7 @@ Every field is optional. Older devices send none, and fields that follow from th
 subject are never sent, to save bytes on metered links.
 """
 
+from collections.abc import Sequence
 from typing import Annotated, TypedDict
 
 import msgspec
@@ -11,9 +12,12 @@ from msgspec import Meta, structs
 
 from edge.documents.kinds import stream_deployment
 from edge.names import SLOT, Counter, Seconds, deployment_of
+from edge.util import decoding
 
 EVENT_BYTES_MAX = 2048
 """The largest event that a device may send to the hub; see docs/internals/protocol.md."""
+EVENTS_PER_MESSAGE_MAX = 25
+"""That many of the largest events still fit in a compressed message."""
 KIND_MAX = 64
 SUBJECT_MAX = 256
 SUMMARY_CAUSE = "summary"
@@ -27,6 +31,7 @@ RATE_LIMIT_GROUPS = {
     **dict.fromkeys(("takeover", "bad", "upgraded", "upgrade failed"), "outcome"),
 }
 ShortText = Annotated[str, Meta(max_length=SUBJECT_MAX)]
+_Batch = Annotated[list[msgspec.Raw], Meta(min_length=1, max_length=EVENTS_PER_MESSAGE_MAX)]
 
 
 class DeviceEventFields(TypedDict, total=False):
@@ -119,3 +124,15 @@ def encode(event: DeviceEvent) -> bytes:
         fitting = structs.replace(fitting, text=fitting.text[:-fewer])
         data = msgspec.json.encode(fitting)
     return data
+
+
+def encode_batch(events: Sequence[DeviceEvent]) -> bytes:
+    """Encode several events as a JSON array, and a single one as it is."""
+    joined = b",".join(map(encode, events))
+    return joined if len(events) == 1 else b"[%s]" % joined
+
+
+def split_batch(message: bytes) -> list[bytes]:
+    """Return the encoded events in a message. Anything but a valid array counts as one event."""
+    batch = decoding.try_decode(message, _Batch)
+    return [bytes(each) for each in batch] if batch else [message]

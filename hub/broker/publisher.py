@@ -7,6 +7,9 @@ database was deleted is repopulated as soon as it is reachable.
 An external broker is trusted less: one cluster node may lack what the others retain,
 and a full queue drops messages. A device that connects to it, or does not answer
 (`hub.broker.reply_tracker`), is sent all its messages again.
+
+Messages are compressed only on the built-in broker. On an external one, other programs may read
+them, and a device that was downgraded must be able to read them while the hub is down.
 """
 
 import asyncio
@@ -18,6 +21,7 @@ import msgspec
 
 from edge import __version__, topics
 from edge.documents import schemas
+from edge.mqtt import compression
 from edge.mqtt.events import PublishResult
 from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
@@ -55,6 +59,7 @@ The broker keeps a separate copy for each device. Without a limit, a rollout to 
 250 MB. An external broker retains everything, because it also serves devices while the hub is down.
 """
 TOPICS_EXPECTING_REPLY = frozenset({"desired", "secrets", "plan"})
+COMPRESSED_TOPICS = frozenset({"desired", "plan"})
 RETRY_CHECK_INTERVAL = 5.0  # seconds between checks for missing replies
 
 
@@ -80,6 +85,8 @@ class Publisher:
         """Topics whose content took several messages. The broker retains only the last."""
         self._unretained: set[str] = set()
         """Topics whose content was sent only to the connected device. The broker retains none."""
+        self._compressing: set[str] = set()
+        """The names of the devices whose messages are compressed."""
         self._writer = writer
         self._client = client
         self._is_builtin = is_builtin
@@ -126,9 +133,8 @@ class Publisher:
                 ids = tuple(series.answers.pop(node))
                 answer = series.build_answer(node, ids)
                 payload = msgspec.json.encode(answer)
-                self._count(topic, payload)
                 # At QoS 1 the broker would queue it, and deliver an outdated time.
-                await self._client.publish(topic, payload, qos=0)
+                await self._publish(topic, payload, qos=0)
 
     async def publish_queued_topics(self) -> None:
         """Publish the topics that are queued now."""
@@ -138,7 +144,10 @@ class Publisher:
                 fleet = FleetName(state.ledger.fleet)
                 now = self._writer.clock()
                 self._invalidate(fleet, batch)
-                desired = desired_retained_messages(state, batch, now, self._retained_share(state))
+                self._choose_compression(state, batch)
+                desired = desired_retained_messages(
+                    state, batch, now, self._retained_share(state), can_decompress=self._is_builtin
+                )
                 if batch.is_fleet_due:
                     alerts = self._writer.alerts
                     desired += tuple(messages.alert_messages(fleet, alerts, now))
@@ -147,7 +156,7 @@ class Publisher:
                 direct = self._for_reconnected(state, batch, due.connected)
                 direct += _report_requests(state, due.must_report.intersection(batch.nodes))
                 self._replies.expect_reply(self._must_reply(fleet, actions), now)
-            await asyncio.gather(*(self._send_unretained(*each) for each in direct))
+            await asyncio.gather(*(self._publish(*each) for each in direct))
             await asyncio.gather(*(self._perform(action) for action in actions))
         self._writer.queue.mark_published(due)
         if home_assistant.is_enabled(self._writer.state.ledger) != self._has_home_assistant:
@@ -250,6 +259,18 @@ class Publisher:
             if plan in self._partly_retained or desired in self._unretained:
                 self.published.pop(plan, None)
 
+    def _choose_compression(self, state: HubState, batch: PublishBatch) -> None:
+        """Compress for the devices that can read it, and republish for those that no longer can."""
+        fleet = FleetName(state.ledger.fleet)
+        for node in map(NodeName, batch.nodes):
+            latest = state.reports.get(state.ledger.names.get(node, ""))
+            if self._is_builtin and latest and latest.schema >= compression.SCHEMA:
+                self._compressing.add(node)
+            elif node in self._compressing:
+                self._compressing.remove(node)
+                self.published.pop(topics.desired(fleet, node), None)
+                self.published.pop(topics.plan(fleet, node), None)
+
     async def _perform(self, action: RetainedTopicUpdate) -> None:
         is_cleared = action.topic in self._unretained and action.topic in self.published
         is_retained = not isinstance(action, PublishUnretained)
@@ -261,7 +282,7 @@ class Publisher:
                 if not action.fits_in_retained_message:
                     self._partly_retained.add(action.topic)
                 for batch in action.overflow_payloads:
-                    if await self._send_unretained(action.topic, batch) is PublishResult.OFFLINE:
+                    if await self._publish(action.topic, batch) is PublishResult.OFFLINE:
                         self.published.pop(action.topic, None)
                         return
             case PublishUnretained():
@@ -269,11 +290,9 @@ class Publisher:
                 self._unretained.add(action.topic)
             case ClearRetained():
                 payload = b""
-        delivery = await self._client.publish(action.topic, payload, retain=is_retained)
-        self._count(action.topic, payload)
+        delivery = await self._publish(action.topic, payload, retain=is_retained)
         if not (is_retained or is_cleared):  # or a reconnecting device would get the old content
-            await self._client.publish(action.topic, b"", retain=True)
-            self._count(action.topic, b"")
+            await self._publish(action.topic, b"", retain=True)
         if delivery is PublishResult.OFFLINE:
             self.published.pop(action.topic, None)
             return
@@ -283,20 +302,26 @@ class Publisher:
             problem = f"cannot publish {len(payload)} bytes: the broker refused the message"
             self._writer.emit_event("unpublished", action.topic, problem)
 
-    async def _send_unretained(self, topic: str, payload: bytes) -> PublishResult:
-        self._count(topic, payload)
-        return await self._client.publish(topic, payload)
-
-    def _count(self, topic: str, payload: bytes) -> None:
-        """Add a message's size to the traffic statistics of the device that it is for."""
+    async def _publish(
+        self, topic: str, payload: bytes, *, qos: int = 1, retain: bool = False
+    ) -> PublishResult:
+        """Publish a message, and add it to the traffic statistics of the device that it is for."""
         fleet = FleetName(self._writer.state.ledger.fleet)
         node, leaf = topics.parse_node(fleet, topic) or ("", "")
+        if node in self._compressing and leaf in COMPRESSED_TOPICS:
+            payload = compression.compress(payload)
         if node:
             self._writer.traffic.count(node, leaf, len(topic) + len(payload))
+        return await self._client.publish(topic, payload, qos=qos, retain=retain)
 
 
 def desired_retained_messages(
-    state: HubState, due: PublishBatch, now: float, retained_bytes_max: float = math.inf
+    state: HubState,
+    due: PublishBatch,
+    now: float,
+    retained_bytes_max: float = math.inf,
+    *,
+    can_decompress: bool = False,
 ) -> tuple[RetainedMessage, ...]:
     """Return the retained message that each queued MQTT topic should have.
 
@@ -306,7 +331,9 @@ def desired_retained_messages(
     desired: list[RetainedMessage] = []
     if due.is_fleet_due:
         schema = devices.common_schema_version(state.ledger, state.reports)
-        desired += messages.fleet_messages(fleet, state.cache, schema)
+        desired += messages.fleet_messages(
+            fleet, state.cache, schema, can_decompress=can_decompress
+        )
     source = FailoverPlanDocuments(
         fleet=fleet, ledger=state.ledger, cache=state.cache, dependencies=state.plan_dependencies
     )

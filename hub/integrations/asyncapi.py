@@ -46,7 +46,9 @@ def asyncapi_document() -> JsonObject:
             "description": (
                 "The messages between hub, devices and dashboards. Signed documents "
                 "are DSSE envelopes: `payload` is base64url of the JSON that "
-                "`contentSchema` describes, and is valid only with its signatures."
+                "`contentSchema` describes, and is valid only with its signatures. "
+                "On the built-in broker, hub and devices may compress `desired`, `plan`, "
+                "`report` and `event`, and batch events; no other client can read those topics."
             ),
             "license": {"name": "Apache-2.0", "url": "https://www.apache.org/licenses/LICENSE-2.0"},
         },

@@ -9,6 +9,7 @@ from random import Random
 
 import pytest
 
+from edge.mqtt import compression
 from edge.mqtt.events import MqttMessage
 from edge.sealing import SigningKey
 from edge.trust import Accepted, Ledger, Refused, judge, withheld
@@ -53,7 +54,8 @@ def publish(state: HubState, handler: MessageHandler, rng: Random, data: bytes) 
     """Publish a document on a node's topic, as the owner of the broker may."""
     node = rng.choice(("n1", "n2", "n3", "n7", "rogue", "+", "../n1"))
     topic = f"edge/v1/shop/nodes/{node}/{rng.choice(LEAVES)}"
-    message = MqttMessage(topic=topic, payload=data, retain=rng.random() < 0.5)
+    payload = compression.compress(data) if rng.random() < 0.5 else data
+    message = MqttMessage(topic=topic, payload=payload, retain=rng.random() < 0.5)
     handler.receive(state, message, NOW)
 
 

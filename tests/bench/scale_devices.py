@@ -32,6 +32,7 @@ from edge.documents import (
 )
 from edge.errors import Unreachable
 from edge.model import Held, Neighbour, ReplicaStatus, SystemInfo, Workload
+from edge.mqtt import compression
 from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
 from edge.sealing import OpeningKey, SigningKey
@@ -77,6 +78,7 @@ class Device:
         self._seq = 0
         self._is_due = False
         self._has_series = False
+        self._can_compress = False
 
     def enrol(self, voucher: Voucher, join: SigningKey) -> MqttSettings:
         """Enrol in a fleet that the device already trusts; return its MQTT settings."""
@@ -149,10 +151,13 @@ class Device:
             self._tally["stored"] += len(msgspec.json.decode(payload)["ids"])
             return
         needs_report = leaf in {"reads", "wanted"}  # as in `node.uplink.hub_connection`
+        if leaf == "reads":
+            self._can_compress = schemas.allows_compression(payload)
         if leaf == "wanted":
             self._unsent_system = SYSTEM
         if payload and not needs_report and leaf != "soon":
-            needs_report = sum(map(self._store, envelope.unbundle(payload))) > 0
+            envelopes = envelope.unbundle(compression.decompress(payload))
+            needs_report = sum(map(self._store, envelopes)) > 0
         if needs_report and not self._is_due:
             self._is_due = True
             self._later(REPORT_AFTER, self._report)
@@ -202,7 +207,10 @@ class Device:
         self._unsent_system = None
         self._tally["reports"] += self._line.is_up
         topic = topics.report(self._fleet, self._name)
-        self._line.publish(topic, _signed(report, self._key), retain=True)
+        data = _signed(report, self._key)
+        if self._can_compress:
+            data = compression.compress(data)
+        self._line.publish(topic, data, retain=True)
 
     def _report_periodically(self) -> None:
         self._report()

@@ -9,6 +9,7 @@ import ssl
 import pytest
 
 from edge.documents import Report
+from edge.mqtt import compression
 from tests.support import builders, remote_access
 from tests.support.labs import Lab, wait
 
@@ -60,7 +61,8 @@ def test_reports_do_not_repeat_the_system(lab):
         def reports() -> list[Report]:
             lines = (line.split(" ") for line in capture.read_text().split("\n")[:-1])
             payloads = (payload for topic, payload in lines if topic.endswith("n2/report"))
-            return [builders.decode_unverified(bytes.fromhex(each))[0] for each in payloads]
+            envelopes = (compression.decompress(bytes.fromhex(each)) for each in payloads)
+            return [builders.decode_unverified(each)[0] for each in envelopes]
 
         wait(lambda: any(e.version == 2 for e in reports()[-1].replicas), "a new report")
     assert reports()[-1].system is None

@@ -172,6 +172,21 @@ def test_a_mixed_site_takes_over_from_the_lost_and_from_nobody_else(mixed: Mixed
     assert wait(takers, "an old device to say that it took over") <= {"n2", "n3"}
 
 
+def test_a_downgraded_device_gets_the_update_that_was_retained_compressed(mixed: Mixed):
+    """UNTIL 0.8.0: release 0.6.0 reads no compressed messages."""
+    lab = mixed.lab
+    for machine in (HUB_MACHINE_NAME, "n1"):
+        mixed.upgrade(machine)
+    mixed.healthy()
+    mixed.stop_process("n1")
+    newer = lab.manifest("sensor", SENSOR + "env = { N = '2' }\n")
+    lab.edgectl("deploy", newer, "--yes", "--now", "--timeout=15s", code=None)
+
+    mixed.before("lab", "start", "n1", "--name", lab.name)
+    wait(lambda: ("n1", "message") in {e[:2] for e in mixed.told("refused")}, "n1 to reject it")
+    wait(lambda: mixed.healthy()["reader@n1"] == ("n1", 2), "the update of n1")
+
+
 def test_the_way_back(mixed: Mixed):
     """The hub needs its backup, and learns from the devices what it lost since."""
     lab, backup = mixed.lab, mixed.lab.folder / "backup"

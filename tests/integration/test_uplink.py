@@ -11,7 +11,9 @@ from msgspec.structs import replace
 from edge import envelope, names, topics
 from edge.documents import schemas
 from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
+from edge.events import details
 from edge.model import Held, ReplicaStatus, SystemInfo
+from edge.mqtt import compression
 from netmesh import addresses, netlink
 from node.device import journal
 from tests.support import builders
@@ -64,6 +66,43 @@ async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypat
             await hub.publish(READS, notice, retain=True)
             await asyncio.wait_for(link.report_due.wait(), TIMEOUT)
             assert await told() == restarts
+
+
+async def test_reports_are_compressed_only_while_the_hub_allows_it(tmp_path):
+    """A downgraded hub replaces the announcement that its broker has retained."""
+    site = long_lived_site(tmp_path)
+    work = asyncio.Event()
+
+    async def announce(*, can_decompress: bool) -> None:
+        number = schemas.OLDEST_SCHEMA
+        notice = schemas.encode_schema_announcement(number, can_decompress=can_decompress)
+        work.clear()
+        assert await hub.publish(READS, notice)
+        assert await hub.publish(topics.soon(FLEET), b"{}")  # arrives after the announcement
+        await asyncio.wait_for(work.wait(), TIMEOUT)
+
+    async def is_compressed(seq: int) -> bool:
+        assert await link.send_report(builders.report(N1, seq, address=str(seq)))
+        ((_, payload),) = await messages(hub, 1)
+        assert builders.decode_unverified(compression.decompress(payload))[0].seq == seq
+        return payload.startswith(compression.MARKER)
+
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), REPORT) as hub,
+        linked(site, on_work=work.set) as link,
+    ):
+        assert not await is_compressed(1)
+        await announce(can_decompress=True)
+        assert await is_compressed(2)
+        await announce(can_decompress=False)
+        assert link.is_report_required
+        assert not await is_compressed(3)
+        await announce(can_decompress=True)
+        link.reconnected.clear()
+        await link.reconnect()
+        await eventually(link.reconnected.is_set)
+        assert not await is_compressed(4)
 
 
 async def test_duplicate_report_is_not_sent(tmp_path, monkeypatch):
@@ -148,6 +187,30 @@ async def test_events_are_sent_with_their_fields_on_connecting(tmp_path):
         await link.announce_online()
         assert not link.agent.journal.unsent_events()
         assert (await next_event(link, hub))["peer"] == "n2"
+
+
+@pytest.mark.parametrize(("can_decompress", "sizes"), [(True, [25, 5]), (False, [1] * 30)])
+async def test_events_are_batched_only_if_the_hub_allows_it(tmp_path, can_decompress, sizes):
+    site = long_lived_site(tmp_path)
+    number = schemas.newest_schema()
+    notice = schemas.encode_schema_announcement(number, can_decompress=can_decompress)
+    texts = [f"{each} {'x' * 900}" for each in range(30)]
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), EVENT) as hub,
+        linked(site) as link,
+    ):
+        link.report_due.clear()
+        await hub.publish(READS, notice, retain=True)
+        await asyncio.wait_for(link.report_due.wait(), TIMEOUT)
+        for text in texts:
+            link.agent.emit_event("failed", "web/web.1", text)
+        await link.send_events()
+        assert not link.agent.journal.unsent_events()
+        received = await messages(hub, len(sizes))
+    batches = [details.split_batch(compression.decompress(payload)) for _, payload in received]
+    assert list(map(len, batches)) == sizes
+    assert [json.loads(each)["text"] for batch in batches for each in batch] == texts
 
 
 async def test_sent_events_are_not_sent_again_after_a_power_cut(tmp_path):

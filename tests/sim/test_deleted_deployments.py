@@ -4,6 +4,7 @@ import pytest
 
 from edge import envelope, topics
 from edge.documents import Control, Tombstone
+from edge.mqtt import compression
 from edge.tools.sim import fleet
 from edge.tools.sim.scenario import generators
 from edge.tools.sim.scenario.scenario import Scenario
@@ -59,7 +60,8 @@ class Previews:
         return {replica.deployment for report in reports for replica in report.replicas}
 
     def retained(self, topic):
-        return self.simulation.broker.retained[topic(fleet.FLEET_NAME, "n1")]
+        message = self.simulation.broker.retained[topic(fleet.FLEET_NAME, "n1")]
+        return compression.decompress(message)
 
 
 @pytest.mark.timeout(3600)

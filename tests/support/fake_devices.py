@@ -20,6 +20,7 @@ from edge import documents, envelope, joinfile, tls, topics, trust
 from edge.documents import Assignment, Member, Report, Secret
 from edge.model import Failure, ReplicaPlace, ReplicaStatus, conditions
 from edge.model.switches import LayoutStatus
+from edge.mqtt import compression
 from edge.mqtt.client import Connected, MqttClient, MqttMessage
 from edge.mqtt.connection import MqttSettings
 from edge.names import FleetName, NodeName
@@ -136,7 +137,7 @@ class FakeDevice:
                     if event.topic == topics.stored(fleet, node):
                         self.on_stored(event.payload)
                         continue
-                    for data in envelope.unbundle(event.payload):
+                    for data in envelope.unbundle(compression.decompress(event.payload)):
                         self.receive(data)
                 if isinstance(event, MqttMessage | Connected):
                     await self.report()

@@ -10,6 +10,7 @@ from typing import Any
 
 from edge import envelope
 from edge.documents import Document, Trust
+from edge.mqtt import compression
 from edge.mqtt.events import MqttMessage, PublishResult
 from edge.names import FleetName
 from edge.trust.ledger import root_fingerprint as ledger_root_fingerprint
@@ -65,7 +66,7 @@ class FakePublisher:
     def held(self, topic: str) -> list[Any]:
         """Return the decoded documents retained on a topic."""
         data = self.retained.get(topic, b"")
-        found = envelope.unbundle(data) if data else ()
+        found = envelope.unbundle(compression.decompress(data)) if data else ()
         return [builders.decode_unverified(each)[0] for each in found]
 
 

@@ -19,6 +19,7 @@ from typing import Any
 
 from edge import documents, envelope, tls, topics
 from edge.documents import Assignment, Document, Session
+from edge.mqtt import compression
 from edge.mqtt.client import MqttClient
 from edge.mqtt.connection import MqttSettings
 from edge.mqtt.events import Connected, MqttMessage
@@ -221,7 +222,7 @@ class Probe:
             while True:
                 message = await self.until(MqttMessage)
                 if message.topic == topic and message.payload:
-                    found = envelope.unbundle(message.payload)
+                    found = envelope.unbundle(compression.decompress(message.payload))
                     return [builders.decode_unverified(each)[0] for each in found]
 
 

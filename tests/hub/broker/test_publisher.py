@@ -6,6 +6,7 @@ import pytest
 from edge import envelope
 from edge.documents import schemas
 from edge.model import Held
+from edge.mqtt import compression
 from edge.mqtt.events import PublishResult
 from hub.broker import site_messages
 from hub.broker.publisher import Publisher
@@ -18,7 +19,9 @@ from tests.support.offline_hub import FakePublisher
 N1, N2 = Device("n1"), Device("n2")
 ROOT = "edge/v1/shop"
 DESIRED = f"{ROOT}/nodes/n1/desired"
+PLAN = f"{ROOT}/nodes/n1/plan"
 CURRENT = schemas.encode_capabilities(schemas.newest_schema())
+WITHOUT_COMPRESSION = schemas.encode_capabilities(compression.SCHEMA - 1)
 OUTDATED = schemas.encode_capabilities(13)
 
 
@@ -171,7 +174,7 @@ def take_unretained(broker: FakePublisher) -> list[bytes]:
     """Return and forget the messages that n1 got on its ``desired`` topic without retention."""
     payloads = [payload for topic, payload in broker.passed if topic == DESIRED]
     broker.passed.clear()
-    return payloads
+    return [compression.decompress(each) for each in payloads]
 
 
 @pytest.mark.usefixtures("small_broker")
@@ -275,6 +278,40 @@ async def test_old_desired_state_is_cleared_again_after_a_broker_restart(folder:
         publisher.republish_all()
         await publisher.publish_queued_topics()
         assert broker.retained[DESIRED] == b""
+
+
+def compressed_topics(broker: FakePublisher) -> set[str]:
+    retained = broker.retained.items()
+    return {topic for topic, payload in retained if payload.startswith(compression.MARKER)}
+
+
+@pytest.mark.parametrize("is_builtin", [True, False])
+async def test_compresses_only_on_the_builtin_broker_and_for_devices_that_can_read_it(
+    folder: Path, is_builtin: bool
+) -> None:
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1, schemas=CURRENT)
+        offline_hub.report(writer, N2, schemas=WITHOUT_COMPRESSION)
+        broker = FakePublisher()
+        await deploy(writer, Publisher(writer, broker, is_builtin=is_builtin), 1, size=10)
+        assert compressed_topics(broker) == ({DESIRED, PLAN} if is_builtin else set())
+        assert schemas.allows_compression(broker.retained[f"{ROOT}/fleet/reads"]) == is_builtin
+
+
+async def test_a_downgraded_device_gets_its_messages_again_uncompressed(folder: Path) -> None:
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1, schemas=CURRENT)
+        broker = FakePublisher()
+        publisher = Publisher(writer, broker)
+        await deploy(writer, publisher, 1, size=10)
+        unreadable = {topic: broker.retained[topic] for topic in compressed_topics(broker)}
+        assert unreadable.keys() == {DESIRED, PLAN}
+        offline_hub.report(writer, N1, 2, schemas=WITHOUT_COMPRESSION)
+        await publisher.publish_queued_topics()
+        for topic, payload in unreadable.items():
+            assert broker.retained[topic] == compression.decompress(payload)
 
 
 async def test_external_broker_resends_all_messages_to_a_reconnected_device(folder: Path) -> None:

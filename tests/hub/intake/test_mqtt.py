@@ -4,8 +4,10 @@ import pytest
 from edge import placement
 from edge.documents import schemas
 from edge.documents.upgrades import UpgradePermit
+from edge.events.details import EVENTS_PER_MESSAGE_MAX
 from edge.model import Held, Neighbour
 from edge.model.replication import DataStatus
+from edge.mqtt import compression
 from edge.names import NodeName, Slot
 from edge.upgrades.releases import REBOOTING_FEATURE
 from hub.fleet.devices import DevicePresence
@@ -74,6 +76,15 @@ def test_rejects_other_documents_on_a_report_topic(hub: FakeHub) -> None:
     hub.receive("n1/report", signed(builders.deployment()))
     assert hub.counters == {"report: wrong-topic": 1}
     assert hub.state.ledger.deployments == {}
+
+
+def test_a_compressed_report_is_verified_like_any_other(hub: FakeHub) -> None:
+    forged = compression.compress(signed(builders.report(N1), builders.STRANGER))
+    genuine = compression.compress(signed(builders.report(N1)))
+    assert hub.receive("n1/report", forged) == NO_EFFECTS
+    assert hub.receive("n1/report", genuine[:-1]) == NO_EFFECTS
+    assert hub.counters == {"report: not-authorised": 1, "report: malformed": 1}
+    assert hub.receive("n1/report", genuine).reported == N1.id
 
 
 def test_counts_a_forged_report(hub: FakeHub) -> None:
@@ -214,6 +225,23 @@ def test_device_event_gets_the_hub_time_and_the_device_name(hub: FakeHub) -> Non
     """A device's clock may show 1970."""
     (stored,) = hub.receive("n1/event", event()).events
     assert (stored.at, stored.kind, stored.subject) == (NOW, "failed", "n1 web/web.1")
+
+
+def batch(*events: bytes) -> bytes:
+    return compression.compress(b"[%s]" % b",".join(events))
+
+
+def test_each_event_of_a_batch_is_checked_and_kept_in_order(hub: FakeHub) -> None:
+    payload = batch(event(text="a"), event(text="x" * 3000), b"[]", event(text="b"))
+    assert [each.text for each in hub.receive("n1/event", payload).events] == ["a", "b"]
+    assert hub.counters == {"event: malformed": 2}
+
+
+def test_batches_do_not_evade_the_rate_limit(hub: FakeHub) -> None:
+    full = [event()] * EVENTS_PER_MESSAGE_MAX
+    assert hub.receive("n1/event", batch(*full, event())) == NO_EFFECTS
+    kept = sum(len(hub.receive("n1/event", batch(*full)).events) for _ in range(20))
+    assert kept == mqtt.EVENT_RATE_LIMIT.burst
 
 
 def test_device_event_may_have_unknown_fields(hub: FakeHub) -> None:

@@ -7,6 +7,7 @@ import pytest
 from edge import documents, envelope
 from edge.documents import Document
 from edge.model import Held
+from edge.mqtt import compression
 from edge.mqtt.events import MqttMessage
 from hub.broker.publisher import Publisher
 from hub.intake.writer import StateWriter
@@ -190,7 +191,9 @@ async def test_unknown_device_is_asked_for_its_identity(folder: Path) -> None:
         broker = FakePublisher()
         member = builders.member(N3)
         known = (held(builders.voucher()), held(member))
-        offline_hub.report(writer, N3, held=known)
+        report = compression.compress(signed(builders.report(N3, held=known)))
+        topic = f"edge/v1/{FLEET}/nodes/n3/report"
+        writer.handle_message(MqttMessage(topic=topic, payload=report, retain=False))
         assert recovery_events(writer) == ["paused"]
         await Publisher(writer, broker).publish_queued_topics()
         request = f'{{"streams":["voucher/v1","member/{N3.id}"]}}'

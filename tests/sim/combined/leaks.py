@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from edge import sealing
+from edge.mqtt import compression
 from edge.names import deployment_of, workload_of
 from tests.sim.combined.facts import Facts
 from tests.sim.combined.failures import Rule
@@ -35,7 +36,8 @@ def _plain_values(facts: Facts) -> Iterator[str]:
 
 def _stored_content(facts: Facts) -> Iterator[tuple[str, bytes]]:
     simulation = facts.simulation
-    yield from simulation.broker.retained.items()
+    for topic, message in simulation.broker.retained.items():
+        yield topic, compression.decompress(message)
     yield "the timeline", "\n".join(each.text for each in simulation.trace.lines).encode()
     for name, node in simulation.nodes.items():
         yield f"the events of {name}", "\n".join(e.text for e in node.journal.events).encode()
