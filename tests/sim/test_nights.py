@@ -144,7 +144,7 @@ def test_the_source_of_a_handover_can_be_promoted_if_its_target_stays_off(has_hu
     switch_off(site, ("n3", "n1", "n2"), 20.0)
     switch_on(site.run_for(NIGHT), ("n1", "n3"), 0.0)
     assert not writers(site.run_for(BOOT_WAIT + 100))
-    assert sum(each.kind == "takeover" for each in site.trace.lines) == 1
+    assert {each.node for each in site.trace.lines if each.kind == "takeover"} <= {"n2"}
     assert writers(promote(site, "n1")) == ["n1"]
 
 
