@@ -172,11 +172,11 @@ async def test_recovers_from_a_wiped_broker(hub):
 
 @pytest.mark.long
 async def test_a_large_revision_reaches_offline_devices_of_a_large_fleet(hub):
-    """The broker retains it only for the device of release 0.5.0."""
+    """The broker does not retain it, so the hub sends it on each connection."""
     hub.accept(real_hub.voucher(identity="many", uses=400))
     hub.accept(*(builders.member(Device(f"x{n}"), voucher="many") for n in range(400)))
     certificates = {device: hub.enrol(device) for device in (N1, N2)}
-    for device, schema in ((N1, schemas.newest_schema()), (N2, 13)):
+    for device, schema in ((N1, schemas.newest_schema()), (N2, schemas.OLDEST_SCHEMA)):
         async with probe(hub, device, certificates[device]) as connected:
             await connected.report(schemas=schemas.encode_capabilities(schema))
     hub.until("both report", lambda: list(nodes(hub).values()).count("ready") == 2)
@@ -184,8 +184,7 @@ async def test_a_large_revision_reaches_offline_devices_of_a_large_fleet(hub):
     hub.accept(deployment(workloads=(builders.workload("web", replicas=2, files=files),)))
     for device in (N1, N2):
         await revision_after_connect(hub, device, certificates[device])
-    assert not (await revision_after_connect(hub, N1, certificates[N1])).retain
-    assert (await revision_after_connect(hub, N2, certificates[N2])).retain
+        assert not (await revision_after_connect(hub, device, certificates[device])).retain
 
 
 async def revision_after_connect(hub: RealHub, device: Device, certificate: bytes) -> MqttMessage:
