@@ -117,10 +117,15 @@ def missing_value(workload: Workload, device: LabelledDevice) -> str:
     for key, table in with_site_program(workload, device.site).value_tables.items():
         if table.default is None and _select_text(key, table, device) is None:
             return key
+    return invalid_setting_key(workload, device.site, device.site_values)
+
+
+def invalid_setting_key(workload: Workload, site: str, values: SiteValues) -> str:
+    """Return a key of a per-site setting whose text in ``values`` is missing or invalid, or ""."""
     own = keys_from_site(workload.site_values)
     if not own:
         return ""
-    texts = site_texts(workload.site_values, device.site, device.site_values)
+    texts = site_texts(workload.site_values, site, values)
     if missing := own - texts.keys():
         return min(missing)
     templates = (item for each in templated_settings(workload) for item in each.templates.items())

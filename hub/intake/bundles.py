@@ -42,6 +42,7 @@ from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.upgrades import releases
 from hub.blobs import access
 from hub.blobs.access import HasImage
+from hub.intake import site_changes
 from hub.intake.releases import check_release
 from hub.keys import enrolment
 from hub.store.state import HubState
@@ -51,7 +52,6 @@ KINDS_TRIGGERING_SCHEDULING = (
     Deployment,
     Tombstone,
     Control,
-    SiteRecord,
     SiteStop,
     Node,
     Secret,
@@ -86,6 +86,8 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
     verdicts: tuple[Verdict, ...]
     has_countersignature: bool = False
     """Whether a join token or a secret got other signatures, which leaves its digest unchanged."""
+    has_scheduled_site_change: bool = False
+    """Whether a site's record changed in a part that the scheduler reads."""
 
     @property
     def accepted_documents(self) -> tuple[Accepted, ...]:
@@ -116,7 +118,8 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
         """
         accepted = (each.document for each in self.accepted_documents)
         used = (each for each in accepted if not _is_unused_secret(each, deployments))
-        return any(isinstance(each, KINDS_TRIGGERING_SCHEDULING) for each in used)
+        has_trigger = any(isinstance(each, KINDS_TRIGGERING_SCHEDULING) for each in used)
+        return has_trigger or self.has_scheduled_site_change
 
     def is_preparatory(self, deployments: Container[str]) -> bool:
         """Return whether the batch only has new documents of the kinds that precede a revision."""
@@ -171,6 +174,7 @@ def verify_and_apply_documents(
     """
     verdicts: list[Verdict] = []
     has_countersignature = False
+    record_changes: list[site_changes.RecordChange] = []
     for data in envelopes:
         verdict = judge(data, state.ledger, now)
         if isinstance(verdict, Known):
@@ -186,8 +190,14 @@ def verify_and_apply_documents(
         if isinstance(verdict, Refused):
             break
         if isinstance(verdict, Accepted):
+            if isinstance(record := verdict.document, SiteRecord):
+                record_changes.append((state.ledger.newest(SiteRecord).get(record.site), record))
             state.add_document(verdict)
-    return DocumentBatchResult(verdicts=tuple(verdicts), has_countersignature=has_countersignature)
+    return DocumentBatchResult(
+        verdicts=tuple(verdicts),
+        has_countersignature=has_countersignature,
+        has_scheduled_site_change=site_changes.affects_scheduling(state, record_changes),
+    )
 
 
 def accept_recovered_documents(
