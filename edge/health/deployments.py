@@ -173,9 +173,9 @@ def _outage_advice(rows: FleetRows, row: ReplicaRow) -> str:
         return f"if this lasts, {REPAIR_ADVICE}"
     name = row.deployment
     is_rolled_back = any(e.name == name and e.phase in ROLLBACK_PHASES for e in rows.rollouts)
-    has_data = any(map(named_volumes, rows.ledger.deployments[name].workloads))
     has_other_cause = row.state == "unknown" or conditions.find(row, conditions.ROTATION)
-    if is_rolled_back and has_data and not has_other_cause:
+    workloads = rows.ledger.deployments[name].workloads
+    if is_rolled_back and not has_other_cause and any(map(named_volumes, workloads)):
         return (
             f"check `edgectl logs {name}`; only if the revision that was rolled back has damaged"
             f" the data, restore it as `edgectl rollout status {name}` shows"

@@ -29,6 +29,8 @@ def site_groups(rows: FleetRows) -> Iterator[Sequence[ReplicaRow]]:
     electing = {
         e.replicas[0].full_workload_name for e in rows.workloads if e.spec and e.spec.leader
     }
+    if not electing:
+        return
     for (name, _), group in rows.replicas_at_site.items():
         if name in electing and (wanted := [e for e in group if is_meant_to_run(rows, e)]):
             yield wanted

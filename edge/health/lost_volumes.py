@@ -11,7 +11,7 @@ from edge.placement import data_moves
 
 
 def check_losses(rows: FleetRows) -> Iterator[Problem]:
-    for device in rows.devices.values():
+    for device in (each for each in rows.devices.values() if each.lost_volumes):
         yield from _takeovers(rows, device)
         losses = {f"{e.deployment}/{e.volume}": e for e in device.lost_volumes if not e.takeover}
         for volume, loss in losses.items():

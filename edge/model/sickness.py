@@ -96,7 +96,10 @@ def can_save(cause: str) -> bool:
 
 def find_problem(problems: Iterable[DeviceProblem]) -> DeviceProblem | None:
     """Return the problem with which a device reports that it is sick, if there is one."""
-    return next((each for each in problems if each.kind.startswith(SICK_PROBLEM_PREFIX)), None)
+    for problem in problems:
+        if problem.kind.startswith(SICK_PROBLEM_PREFIX):
+            return problem
+    return None
 
 
 def cause_of(problem: DeviceProblem) -> str:

@@ -24,8 +24,13 @@ class Closure(NamedTuple):
     @property
     def until(self) -> str:
         """Return the site's next opening as text, in its own time zone."""
-        local = datetime.fromtimestamp(self.opens_at, windows.load_zone(self.zone))
-        return f"{local:%Y-%m-%d %H:%M} {self.zone}"
+        return _format_opening(self.opens_at, self.zone)
+
+
+@lru_cache(maxsize=256)  # thousands of sites share a few openings
+def _format_opening(opens_at: float, zone: str) -> str:
+    local = datetime.fromtimestamp(opens_at, windows.load_zone(zone))
+    return f"{local:%Y-%m-%d %H:%M} {zone}"
 
 
 def find_closure(hours: Hours | None, at: float) -> Closure | None:

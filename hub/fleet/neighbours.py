@@ -102,6 +102,7 @@ class Connectivity(Struct, frozen=True, kw_only=True, gc=False):
 
 
 CONNECTED = Connectivity(state="heard")
+OFFLINE = Connectivity(state="offline")
 
 
 class PeerObservation(Struct, frozen=True, kw_only=True):
@@ -134,11 +135,14 @@ def connectivity_by_device(
     by_name: dict[NodeName, Connectivity] = {}
     members = [each for each in statuses.values() if not each.is_revoked]
     troubled = {e.site for e in members if not e.is_reporting or (e.latest and e.latest.suspects)}
+    observed = {each.site for each in members if each.is_reporting}
     for status in members:
-        if status.site in troubled:
+        if status.site not in troubled:
+            by_name[status.name] = CONNECTED
+        elif status.site in observed or is_heartbeat_fresh(beats.get(status.device), now):
             sites[status.site].devices[status.device] = status
         else:
-            by_name[status.name] = CONNECTED
+            by_name[status.name] = OFFLINE  # as at a closed site, no neighbour can know more
     for site in sites.values():
         _collect_observations(site)
         _exclude_dead(site, now)
@@ -260,7 +264,7 @@ def _disconnected_state(reports: list[PeerObservation], *, is_proven: bool) -> C
         return Connectivity(state="dead", reason=text)
     if any(each.neighbour.is_awaited for each in reports):
         return Connectivity(state="offline", reason=BOOT_WAIT_REASON, is_awaited=True)
-    return Connectivity(state="offline")
+    return OFFLINE
 
 
 def _connected_state(reports: list[PeerObservation], others: Sequence[str]) -> Connectivity:
