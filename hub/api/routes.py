@@ -41,7 +41,7 @@ from hub.api.time_zone_routes import TimeZoneRoutes
 from hub.api.unlock_routes import UnlockRoutes
 from hub.fleet.rate_limits import ResourceQuota
 from hub.intake.writer import StateWriter
-from hub.integrations import asyncapi
+lazy from hub.integrations import asyncapi
 
 RATE_LIMIT = RateLimit(burst=200.0, per_second=20.0)
 """Rate limit on rejected, duplicate and unauthenticated requests, per client address.

@@ -23,18 +23,18 @@ from edge.util.csv_text import format_csv
 from edge.util.units import MINUTE
 from hub.api.permissions import may_read_series
 from hub.dashboard.model.snapshot import DashboardSnapshot
-from hub.dashboard.pages import filters, metrics, series_table
-from hub.dashboard.pages.metrics import MetricsSelection
-from hub.dashboard.parts.device_charts import draw_device_charts
-from hub.dashboard.parts.series import sort_by_name
-from hub.dashboard.parts.times import TimeFormatter
-from hub.dashboard.parts.update_marks import UpdateLog
 from hub.dashboard.redaction import GUEST_QUERY_SUFFIX
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from hub.readings import reachability, site_history
 from hub.readings.records import StoredSeries
 from hub.store.database import STORED_EVENTS_MAX
+lazy from hub.dashboard.pages import filters, metrics, series_table
+lazy from hub.dashboard.pages.metrics import MetricsSelection
+lazy from hub.dashboard.parts.device_charts import draw_device_charts
+lazy from hub.dashboard.parts.series import sort_by_name
+lazy from hub.dashboard.parts.times import TimeFormatter
+lazy from hub.dashboard.parts.update_marks import UpdateLog
 
 CACHED_SECTIONS_MAX = 16
 CSV_POINTS_MAX = 500_000

@@ -32,14 +32,13 @@ from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.console_links import ActionCheck
 from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
-from hub.dashboard.pages.series_table import CHARTS_PATH
 from hub.dashboard.redaction import (
     GUEST_QUERY_SUFFIX,
     OTHER_SCOPE_QUERY_SUFFIX,
     REDACTED_QUERY_SUFFIX,
 )
 from hub.intake.work_queue import ChangeNotifier
-from hub.keys.links import CSV_SUFFIX, TOTALS_CSV_SUFFIX
+from hub.keys.links import CHARTS_PATH, CSV_SUFFIX, TOTALS_CSV_SUFFIX
 
 HTML_MEDIA_TYPE = "text/html"
 SSE_MEDIA_TYPE = "text/event-stream"

@@ -16,13 +16,14 @@ from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.guest_access import SharedDashboardApp
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
-from hub.dashboard.pages import RenderedPage, render_page
+from hub.dashboard.pages import RenderedPage
 from hub.dashboard.routes import Dashboard
 from hub.dashboard.site_routes import SiteRoutes
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from hub.settings import Settings
+lazy from hub.dashboard.pages import render_page
 
 RECENT_EVENTS_MAX = 1000
 """Number of newest events that are available to the pages."""

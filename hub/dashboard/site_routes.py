@@ -9,8 +9,6 @@ from edge.api.alerts import Alerts
 from hub.dashboard import redaction
 from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.model.snapshot import DashboardSnapshot
-from hub.dashboard.pages import metrics, site_link
-from hub.dashboard.parts.times import TimeFormatter
 from hub.dashboard.routes import (
     HTML_MEDIA_TYPE,
     METRICS_PLACEHOLDER,
@@ -22,6 +20,8 @@ from hub.dashboard.routes import (
 )
 from hub.intake.writer import StateWriter
 from hub.keys import links
+lazy from hub.dashboard.pages import metrics, site_link
+lazy from hub.dashboard.parts.times import TimeFormatter
 
 
 class SiteRoutes(Struct, frozen=True):

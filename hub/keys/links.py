@@ -26,6 +26,7 @@ SITE_LINKS_DB_KEY = "site-links"
 """The key of the links for one site. Under the other, release 0.4.0 would show them every site."""
 SHARE_LINKS_MAX = 200
 SITE_LINKS_MAX = 2000
+CHARTS_PATH = "/charts"
 CSV_SUFFIX = "/readings.csv"
 TOTALS_CSV_SUFFIX = "/totals.csv"
 WALL_DISPLAY_PATHS = frozenset({"/wall", f"{pages.LIVE_PREFIX}/wall"})

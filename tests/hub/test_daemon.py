@@ -1,3 +1,5 @@
+import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -67,3 +69,11 @@ def test_next_decision_delay_follows_the_rollout_within_bounds(
     hub_state = state(NOW)
     hub_state.next_decision_at = decides_at
     assert StateWriter.next_scheduling_delay(FakeWriter(hub_state)) == seconds
+
+
+def test_loads_the_dashboard_pages_only_when_they_are_requested() -> None:
+    """They take about 2 MiB, and many hubs never serve a page."""
+    script = "import sys, hub.daemon; print(*sys.modules)"
+    loaded = set(subprocess.check_output([sys.executable, "-c", script], text=True).split())
+    assert "hub.dashboard.service" in loaded
+    assert not loaded & {"jinja2", "hub.dashboard.pages.router", "hub.dashboard.pages.metrics"}

@@ -5,6 +5,6 @@ template escapes text from devices and users.
 """
 
 from hub.dashboard.pages.rendering import RenderedPage
-from hub.dashboard.pages.router import render_page
+lazy from hub.dashboard.pages.router import render_page
 
 __all__ = ["RenderedPage", "render_page"]

@@ -14,7 +14,7 @@ from edge.telemetry.series import SeriesPoint
 from edge.util.units import DAY, HOUR, MINUTE
 from hub.dashboard.pages.filters import SERIES_STATE_LABELS, PageFilters
 from hub.dashboard.pages.rendering import render
-from hub.dashboard.pages.series_table import CHARTS_PATH, TABLE_PATH
+from hub.dashboard.pages.series_table import TABLE_PATH
 from hub.dashboard.parts import series
 from hub.dashboard.parts.bar_charts import BarPlot, draw_bars
 from hub.dashboard.parts.chart_axes import COUNTER_RANGE, DEFAULT_RANGE, RANGES, TimeAxis
@@ -22,6 +22,7 @@ from hub.dashboard.parts.charts import Chart, ChartSeries, draw_chart
 from hub.dashboard.parts.times import TimeFormatter
 from hub.dashboard.parts.update_marks import UpdateLog
 from hub.keys import links
+from hub.keys.links import CHARTS_PATH
 from hub.readings import time_zones
 
 SERIES_PER_CHART = 8

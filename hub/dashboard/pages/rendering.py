@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping
 from functools import cache
 from typing import Any
 
-from jinja2 import Environment, PackageLoader, StrictUndefined
 from msgspec import Struct, field
+lazy from jinja2 import Environment, PackageLoader, StrictUndefined
 
 from edge.util.text_utils import replace_unprintable
 

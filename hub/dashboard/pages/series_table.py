@@ -15,9 +15,9 @@ from hub.dashboard.pages.rendering import render
 from hub.dashboard.parts import series
 from hub.dashboard.parts.charts import format_exact_value, format_value
 from hub.dashboard.parts.times import TimeFormatter
+from hub.keys.links import CHARTS_PATH
 
 TABLE_PATH = "/series"
-CHARTS_PATH = "/charts"
 COLUMNS = ("site", "sensor", "metric", "value", "state", "updated")
 
 
