@@ -3,7 +3,6 @@
 import os
 import shutil
 import sys
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -12,9 +11,9 @@ from typing import IO, Self
 from edge.util import syscalls
 from edge.util.units import MIB
 
-FILES_MAX = 128
-"""Each stays open until it is synced, and macOS allows a process 256 open files."""
+FILES_MAX = 512
 BYTES_MAX = 8 * MIB
+TEMPORARY_MODE = 0o600
 SINGLE_SYNCS_MAX = 32
 """With more files than this, syncing their whole file system is faster."""
 
@@ -26,6 +25,8 @@ class FileBatch:
         self._files: list[tuple[int, str, Path]] = []
         """The descriptor, temporary name and target of each file."""
         self._size = 0
+        # Each file stays open until it is synced, and macOS allows a process only 256.
+        self._files_max = min(FILES_MAX, os.sysconf("SC_OPEN_MAX") // 2)
 
     def __enter__(self) -> Self:
         return self
@@ -43,13 +44,16 @@ class FileBatch:
     @contextmanager
     def create(self, path: Path, mode: int) -> Iterator[IO[bytes]]:
         """Yield a file that appears at ``path`` with the next `commit`."""
-        descriptor, name = tempfile.mkstemp(prefix=".tutti-cp-", dir=path.parent)
+        # `tempfile` and `Path.parent` are slow, and this runs for each file.
+        folder, separator, _ = str(path).rpartition("/")
+        name = f"{folder}{separator}.tutti-cp-{os.urandom(8).hex()}"
+        descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, TEMPORARY_MODE)
         self._files.append((descriptor, name, path))
         with os.fdopen(descriptor, "wb", closefd=False) as file:
             yield file
             self._size += file.tell()
         os.fchmod(descriptor, mode & 0o777)
-        if len(self._files) >= FILES_MAX or self._size >= BYTES_MAX:
+        if len(self._files) >= self._files_max or self._size >= BYTES_MAX:
             self.commit()
 
     def copy(self, content: IO[bytes], path: Path, mode: int) -> None:

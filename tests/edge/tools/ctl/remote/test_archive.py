@@ -2,6 +2,7 @@
 
 import io
 import os
+import resource
 import tarfile
 from collections import deque
 from pathlib import Path
@@ -283,3 +284,14 @@ def test_files_appear_only_after_they_are_synced(tmp_path, monkeypatch, count):
     assert not list(tmp_path.iterdir())
     write()
     assert [each.read_bytes() for each in tmp_path.iterdir()] == [b"x"] * count
+
+
+def test_many_files_are_unpacked_with_few_descriptors(tmp_path):
+    files = [(f"a/{number}", tarfile.REGTYPE, "") for number in range(300)]
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (256, limits[1]))
+    try:
+        unpack(packed(("a", tarfile.DIRTYPE, ""), *files), tmp_path)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    assert len(list(tmp_path.iterdir())) == len(files)
