@@ -33,7 +33,11 @@ CHUNK_BYTES_MIN = 16 * 1024
 CHUNK_BYTES_MAX = 60 * 1024
 """The chunk size on a fast link. With `CREDIT_STEP_BYTES`, it stays below `EXTRA_CREDIT_BYTES`."""
 BATCH_INTERVAL = 0.01
-"""Seconds between a transfer's credits or polls, so that on a LAN each covers several chunks."""
+"""Seconds between a transfer's credits, so that each covers several chunks."""
+FAST_BATCH_INTERVAL = 0.02
+"""Seconds between credits or polls on a fast link: half of the delay that a sender tolerates."""
+FAST_BATCH_CHUNKS = 6
+"""The largest chunks that fit one request to the hub, and that one credit covers on a fast link."""
 CHUNK_OVERHEAD = 32
 """Extra bytes of flow control credit charged per chunk, since even empty chunks use memory."""
 SEQUENCE_NUMBER_BYTES = 8
@@ -90,6 +94,8 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
     """Bytes that the peer can still accept."""
     is_wide: bool = False
     """Whether the peer may send `WIDE_WINDOW_BYTES` ahead."""
+    is_fast: bool = False
+    """Whether the last chunk that was read had the largest size, and came in a wide window."""
     _has_large_chunks: bool = False
     _sent: int = 0
     _received: int = 0
@@ -126,10 +132,12 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
     def mark_chunk_read(self, chunk: bytes) -> bytes:
         """Record that a chunk was read; return a flow control message if one is due, else b""."""
         self._consumed += flow_credit_cost(chunk)
-        is_widened = self.is_wide and not self._extra_credit
-        if self._consumed < (WIDE_WINDOW_BYTES // 4 if is_widened else CREDIT_STEP_BYTES):
-            return b""
-        return self.encode_flow_credit()
+        step = CREDIT_STEP_BYTES
+        self.is_fast = False
+        if self.is_wide and not self._extra_credit:
+            self.is_fast = len(chunk) == CHUNK_BYTES_MAX
+            step = FAST_BATCH_CHUNKS * CHUNK_BYTES_MAX if self.is_fast else WIDE_WINDOW_BYTES // 4
+        return self.encode_flow_credit() if self._consumed >= step else b""
 
     def encode_flow_credit(self) -> bytes:
         """Return an encrypted flow control message; with zero credit it is a keepalive."""

@@ -7,7 +7,13 @@ from contextlib import asynccontextmanager
 
 from edge.errors import Unreachable
 from edge.remote import channel, frames
-from edge.remote.channel import DataChunk, RemoteCallChannel, RemoteCallResult
+from edge.remote.channel import (
+    BATCH_INTERVAL,
+    FAST_BATCH_INTERVAL,
+    DataChunk,
+    RemoteCallChannel,
+    RemoteCallResult,
+)
 from edge.remote.congestion import CHUNKS_IN_FLIGHT_MAX, CongestionWindow, SentFrame
 from edge.remote.frames import RemoteCallFrame
 
@@ -94,7 +100,7 @@ class CallStream:
         self._changed = asyncio.Event()
         self._has_lost_frame = False
         self._may_widen = may_widen
-        self._is_returning_credit = False
+        self._credit_task: asyncio.Task[None] | None = None
 
     @property
     def is_wide(self) -> bool:
@@ -129,9 +135,11 @@ class CallStream:
             self._channel.widen()
         if credit := self._channel.mark_chunk_read(chunk):
             self._start_sending(credit)
-        elif self._channel.owes_credit and not self._is_returning_credit:
-            self._is_returning_credit = True
-            self.tasks.create_task(self._return_credit())
+            if self._channel.is_fast and self._credit_task:
+                self._credit_task.cancel()
+                self._credit_task = None
+        elif self._channel.owes_credit and not self._credit_task:
+            self._credit_task = self.tasks.create_task(self._return_credit())
         return chunk
 
     async def send_final_result(self, result: RemoteCallResult) -> None:
@@ -161,11 +169,16 @@ class CallStream:
         return None
 
     async def _return_credit(self) -> None:
-        """Return credit before a whole step is due, since the sender measures the link by it."""
+        """Return credit before a whole step is due, since the sender measures the link by it.
+
+        On a fast link, a whole step usually arrives first, and cancels this task.
+        """
+        if self._channel.is_fast:
+            await asyncio.sleep(FAST_BATCH_INTERVAL)
         while self._channel.owes_credit and not self._has_lost_frame:
             self._start_sending(self._channel.encode_flow_credit())
-            await asyncio.sleep(channel.BATCH_INTERVAL)
-        self._is_returning_credit = False
+            await asyncio.sleep(FAST_BATCH_INTERVAL if self._channel.is_fast else BATCH_INTERVAL)
+        self._credit_task = None
 
     async def _wait_for_change(self) -> None:
         self._raise_if_broken()

@@ -22,9 +22,11 @@ class Upload:
         publisher = FramePublisher(self._publish, asyncio.get_running_loop().time)
         self.stream = CallStream(bytes(16), device, publisher, lambda: may_widen)
         self.acknowledged = 0
+        self.credits = 0
 
     async def _publish(self, payload):
         self.acknowledged += self.operator.receive(frames.decode(payload).content).read
+        self.credits += 1
         return True
 
     def send(self, chunk):
@@ -42,6 +44,18 @@ async def test_every_whole_chunk_is_acknowledged(count):
             await upload.stream.take()
             await asyncio.sleep(0)
     assert upload.acknowledged == count * channel.flow_credit_cost(chunk)
+
+
+@pytest.mark.parametrize(("count", "expected"), [(1, 1), (6, 1), (7, 2), (12, 2)])
+async def test_full_chunks_share_credits_and_the_rest_is_acknowledged(count, expected):
+    upload = Upload(may_widen=True)
+    chunk = bytes(channel.CHUNK_BYTES_MAX)
+    async with upload.stream.tasks:
+        for _ in range(1 + count):  # the first chunk widens the window
+            upload.send(chunk)
+            await upload.stream.take()
+    assert upload.acknowledged == (1 + count) * channel.flow_credit_cost(chunk)
+    assert upload.credits == 1 + expected
 
 
 @pytest.mark.parametrize(

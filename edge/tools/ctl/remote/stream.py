@@ -244,6 +244,7 @@ class DeviceStream:
     def _post_outbox(self) -> None:
         with self._changed:
             self._changed.wait_for(lambda: self._outbox or self.has_ended)
+            self._changed.wait_for(self._is_batch_ready, channel.BATCH_INTERVAL)
             if self.has_ended:
                 return
             totals = accumulate(map(len, self._outbox[:FRAMES_MAX]))
@@ -253,16 +254,27 @@ class DeviceStream:
             del self._outbox[: len(batch)]
             self._changed.notify_all()
 
+    def _is_batch_ready(self) -> bool:
+        """Return False while `send` is likely to add more full chunks to the next request."""
+        return (
+            self.has_ended
+            or len(self._outbox) >= channel.FAST_BATCH_CHUNKS
+            or len(self._outbox[-1]) <= channel.CHUNK_BYTES_MAX
+            or not self._window.has_room
+        )
+
     def _receive(self) -> None:
         left = self._keepalive_at - time.monotonic()
         if left <= 0:
             self._keepalive_at = time.monotonic() + KEEPALIVE_INTERVAL
             self._enqueue(self._channel.encode_flow_credit)
         received = self._transport.receive(min(max(left, 0.0), POLL_TIMEOUT))
-        for frame in received:
-            self._handle_frame(frame)
+        with self._changed:  # wakes the other threads once, and not for each frame
+            for frame in received:
+                self._handle_frame(frame)
+            self._changed.notify_all()
         if received and len(received[-1].content) > channel.CHUNK_BYTES_MAX:
-            time.sleep(channel.BATCH_INTERVAL)  # a full chunk, so more are likely to follow
+            time.sleep(channel.FAST_BATCH_INTERVAL)  # a full chunk, so more are likely to follow
 
     def _handle_frame(self, frame: RemoteCallFrame) -> None:
         if frame.kind == frames.UNKNOWN_CALL_FRAME:
@@ -270,17 +282,15 @@ class DeviceStream:
             self._failure = CommandExit(ExitCode.UNREACHABLE, problem)
         if frame.kind != frames.ENCRYPTED_FRAME:
             return
-        with self._changed:
-            message = self._channel.receive(frame.content)
-            if isinstance(message, DataChunk):
-                self._chunks.append(message.content)
-                if self._channel.can_widen and self._transport.is_wide:
-                    self._channel.widen()
-            elif isinstance(message, RemoteCallResult):
-                self._end = message
-            elif isinstance(message, FlowCreditGranted):
-                self._acknowledge(message.read)
-            self._changed.notify_all()
+        message = self._channel.receive(frame.content)
+        if isinstance(message, DataChunk):
+            self._chunks.append(message.content)
+            if self._channel.can_widen and self._transport.is_wide:
+                self._channel.widen()
+        elif isinstance(message, RemoteCallResult):
+            self._end = message
+        elif isinstance(message, FlowCreditGranted):
+            self._acknowledge(message.read)
 
     def _acknowledge(self, read: int) -> None:
         """Record that the device has acknowledged ``read`` more bytes, so that more can be sent.
