@@ -89,6 +89,7 @@ class NetworkManager:
         self._agent = agent
         self._runtime = runtime
         self._veths = runtime.veths
+        self._veths.on_attach = self._wake_if_started
         self._wake = wake
         self._firewall = Firewall()
         self._connections = ConnectionCleaner()
@@ -476,6 +477,7 @@ class NetworkManager:
         return NetworkState(
             endpoints=endpoints,
             published=(*self._starting.values(), *started),
+            upcoming=self._upcoming(busy),
             healthy=healthy - self._draining,
             held=self._held,
             helpers=self._helpers,
@@ -485,6 +487,12 @@ class NetworkManager:
             function_ports=self._function_ports,
             leaders=self._leader_routes(),
         )
+
+    def _upcoming(self, busy: set[str]) -> tuple[ContainerEndpoint, ...]:
+        """Return the new containers of the ``busy`` replicas, but no standby containers."""
+        slots = busy.intersection(self._agent.assigned)
+        old = {each.name for each in self._agent.observed.containers if not each.has_never_run}
+        return tuple(e for e in self._veths.endpoints if e.slot in slots and e.name not in old)
 
     def _leader_routes(self) -> dict[tuple[str, str], LeaderRoute]:
         """Return the route of each workload with ``leader`` that has a replica at this site."""

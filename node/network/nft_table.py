@@ -83,6 +83,8 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """The addresses and ports of this device's containers, running or not."""
     published: Collection[ContainerEndpoint] = ()
     """Containers whose ports are published, in order of precedence; a replica's backend wins."""
+    upcoming: Collection[ContainerEndpoint] = ()
+    """Containers that are being created in order to run. Their DNS servers start meanwhile."""
     healthy: Collection[str] = ()
     """Names of the containers that may get new connections."""
     held: Collection[str] = ()

@@ -25,6 +25,8 @@ class VethManager:
         """Whether another firewall drops the traffic of the veth pairs."""
         self.allows_fallback: Callable[[], bool] = lambda: True
         """Returns whether a new container may use Podman's network instead."""
+        self.on_attach: Callable[[], None] = lambda: None
+        """Called when a container has got its address, before Podman creates it."""
         self._addresses = AddressAllocator()
         self._is_swept = False
 
@@ -74,6 +76,7 @@ class VethManager:
             problem = f"cannot prepare the network of {replica.slot}: {error.strerror}"
             raise StoreError(problem) from error
         endpoint = self._addresses.allocate(replica, name, network_spec.host_name(replica))
+        self.on_attach()
         return VethAttachment(endpoint=endpoint, folder=str(folder))
 
     def detach(self, name: str) -> None:

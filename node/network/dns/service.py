@@ -68,7 +68,7 @@ class DnsService:
                 *self._names[each.name],
                 is_internal=each.workload_key in state.internal and each.name not in state.helpers,
             )
-            for each in (*state.published, *helpers)
+            for each in (*state.published, *state.upcoming, *helpers)
             if each.address and each.name in self._names
         }
         conflict = "" if lan is None else await self._port_conflict(state)

@@ -1,4 +1,4 @@
-"""The repair of deleted veth pairs."""
+"""The repair of deleted veth pairs, and the early start of DNS servers."""
 
 import asyncio
 import os
@@ -37,3 +37,30 @@ async def test_only_a_live_process_without_a_veth_pair_is_restarted(
         agent.observed = ObservedState(containers=(container,))
         await network._repair_veths()  # noqa: SLF001 - its loop needs nftables
     assert runtime.perform.called == agent.emit_event.called == is_restarted
+
+
+@pytest.mark.parametrize(
+    ("state", "is_assigned", "is_upcoming"),
+    [
+        pytest.param(None, True, True, id="being-created"),
+        pytest.param("created", True, True, id="created"),
+        pytest.param(None, False, False, id="standby"),
+        pytest.param("exited", True, False, id="being-removed"),
+    ],
+)
+def test_only_a_container_that_is_created_to_run_gets_its_dns_server_early(
+    state, is_assigned, is_upcoming, monkeypatch, tmp_path
+):
+    monkeypatch.setattr(manager, "Firewall", MagicMock())
+    replica = a_replica()
+    agent = MagicMock(assigned={replica.slot: replica} if is_assigned else {})
+    containers = (a_container(replica, name="web", state=state),) if state else ()
+    agent.observed = ObservedState(containers=containers)
+    veths = VethManager(tmp_path)
+    veths.is_ready = True
+    wake = asyncio.Event()
+    network = manager.NetworkManager(agent, AsyncMock(veths=veths), wake)
+    network.is_loaded = True
+    veths.attach(replica, "web")
+    assert wake.is_set()
+    assert bool(network._upcoming({replica.slot})) == is_upcoming  # noqa: SLF001 - as above
