@@ -10,8 +10,8 @@ from edge.util import debug_log
 lazy from edge.tools.ctl import main
 lazy from edge.tools.ctl.fleet import prefetch
 
-GC_THRESHOLD = 50_000
-"""Allocations between garbage collections. Python's default slows a short command by 8 %."""
+GC_THRESHOLD = 100_000
+"""Allocations between garbage collections. A deploy's imports make 70,000, and no garbage."""
 THREAD_SWITCH_INTERVAL = 0.0002
 """Python's thread switch interval in seconds, shortened so that imports do not block I/O.
 

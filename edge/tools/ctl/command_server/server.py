@@ -41,6 +41,7 @@ PRELOADED_MODULES = (
     "edge.tools.ctl.deploy.loading.manifests",
     "edge.tools.ctl.waiting.watch",
     "edge.tools.ctl.main",
+    "ctypes",
     "encodings.idna",
     "encodings.utf_8_sig",
 )

@@ -13,11 +13,11 @@ from edge.tools.ctl.fleet import approval
 from edge.tools.ctl.fleet.approval import EnrolledDevice
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.fleet.snapshot import FleetStatus
-from edge.tools.ctl.output import tables
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.tools.ctl.output.interface import UserInterface
 from edge.tools.ctl.secrets.eligibility import ApprovalPrompt
 from edge.util.text_utils import join_truncated
+lazy from edge.tools.ctl.output import tables
 
 MAX_DEVICES_SHOWN = 5  # in a script's log; an operator who has to decide sees all
 

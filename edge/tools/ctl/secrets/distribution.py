@@ -20,10 +20,11 @@ from edge.tools.ctl.fleet.approval import EnrolledDevice
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.tools.ctl.rollout import old_revisions
-from edge.tools.ctl.secrets import approval_prompt, recipients, sealed, sharing, targets
+from edge.tools.ctl.secrets import approval_prompt, recipients, sealed, targets
 from edge.tools.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility, ValueRecipients
 from edge.tools.ctl.secrets.sealed import PlainSecret
 from edge.util.text_utils import join_truncated, pluralise
+lazy from edge.tools.ctl.secrets import sharing
 
 NO_OWN_COPY = "its newest version was not encrypted for you"
 NO_OWN_COPY_HINT = "ask the operator who set it to run `edgectl secret sync`, or set it again"

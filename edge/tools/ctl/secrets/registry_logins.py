@@ -20,10 +20,11 @@ from edge.registry.client import RegistryClient
 from edge.tools.ctl.fleet.approval import EnrolledDevice
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.registry.resolver import BackgroundTask
-from edge.tools.ctl.secrets import login_recipients, sealed, sharing
+from edge.tools.ctl.secrets import login_recipients, sealed
 from edge.tools.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.tools.ctl.secrets.eligibility import REASON_UNAPPROVED
 from edge.tools.ctl.secrets.sealed import PlainSecret
+lazy from edge.tools.ctl.secrets import sharing
 
 LOGIN_DOCUMENT_PREFIX = f"secret/{LOGIN_SECRET_PREFIX}/"
 LOGIN_CHECK_TIMEOUT = 15.0  # seconds for one registry

@@ -110,7 +110,10 @@ LOADED_DURING_PREFETCH = {
     "edge.tools.ctl.remote",
 }
 LOADED_AFTER_SUBMIT = {"edge.tools.ctl.waiting.watch", "edge.tools.ctl.output.live"}
-RARELY_NEEDED = {"_strptime", "edge.health", "logging", "subprocess", "typing_extensions"}
+RARELY_NEEDED = {
+    *("_strptime", "edge.health", "logging", "subprocess", "typing_extensions"),
+    *("edge.tools.ctl.compose.document.nodes", "edge.tools.ctl.secrets.sharing"),
+}
 PLANNING = ("edge.tools.ctl.deploy.loading.manifests", "edge.tools.ctl.deploy.submission")
 
 

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Sequence
 from msgspec.structs import replace
 
 from edge.model import Volume, Workload
-from edge.tools.ctl.compose.service import syntax
 from edge.util.text_utils import join_truncated
+lazy from edge.tools.ctl.compose.service import syntax
 
 
 def keep_volumes(

@@ -14,7 +14,6 @@ from edge.model import Workload, control_labels, substitution
 from edge.model.control_labels import PUBLIC_LABEL
 from edge.model.folders import FolderEntry, Mount
 from edge.secrets import secret_files
-from edge.tools.ctl.compose.secret_rules import PLAINTEXT_RISK
 from edge.tools.ctl.deploy.loading import signed_credentials
 from edge.tools.ctl.deploy.loading.request import DeployRequest
 from edge.tools.ctl.output import toml
@@ -22,6 +21,7 @@ from edge.tools.ctl.secrets import approval_prompt
 from edge.tools.ctl.secrets.distribution import SecretChanges
 from edge.util.notices import warning_line
 from edge.util.text_utils import join_truncated
+lazy from edge.tools.ctl.compose.secret_rules import PLAINTEXT_RISK
 
 
 def find_problem(

@@ -15,9 +15,10 @@ from edge.manifest import Draft, Manifest, user_texts
 from edge.manifest.fields import format_path
 from edge.model import Workload, control_labels
 from edge.model.folders import Folder, FolderEntry
-from edge.tools.ctl.compose import credentials, secret_rules
+from edge.tools.ctl.compose import credentials
 from edge.tools.ctl.output import toml
 from edge.util.notices import warning_line
+lazy from edge.tools.ctl.compose import secret_rules
 lazy from edge.tools.ctl.compose.service import passwords, syntax
 
 

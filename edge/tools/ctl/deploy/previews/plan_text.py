@@ -8,9 +8,9 @@ from edge.status.revision_diff import FieldDiff, SectionDiff
 from edge.tools.ctl.deploy.previews import by_site, network_policy, switch_plan
 from edge.tools.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteDownload
 from edge.tools.ctl.failover import prediction
-from edge.tools.ctl.output.tables import pick_fields
 from edge.util import units
 from edge.util.text_utils import pluralise
+lazy from edge.tools.ctl.output.tables import pick_fields
 
 CHANGE_SYMBOLS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "removed": "-"}
 DIFF_SECTION_SYMBOLS = {"added": "+", "removed": "-", "changed": "~"}
