@@ -24,6 +24,7 @@ from node.containers import processes
 WATCHDOG_SCRIPT = Path(__file__).with_name("guard.sh")
 LEASE_FOLDER = "leases"
 HEARTBEAT_FILE = "guard"
+WAKE_FIFO = "wake"
 LEASE_SUFFIX = ".lease"
 KILL_SUFFIX = ".killed"
 FENCE_PREFIX = "fence="
@@ -32,7 +33,7 @@ MAX_LEASE_LINE_BYTES = 4096  # bytes; a path and an ID
 WAIT_TIMEOUT = 3.0
 """Seconds to wait for the lease watchdog to start, and for quorum members to answer."""
 HEARTBEAT_MAX_AGE = 5.0
-"""Seconds until the watchdog counts as hung; it writes a heartbeat at least every 2.5 s."""
+"""Seconds until the watchdog counts as hung; once needed, it writes a heartbeat every 2.5 s."""
 HEARTBEAT_CLOCK_SKEW_TOLERANCE = 0.1
 """Seconds by which the watchdog's heartbeat may lie in the future and still be valid."""
 # The shell exits at once, so the guard is reparented and leaves no zombie. It gets a
@@ -65,6 +66,8 @@ class LeaseGuard:
         self.folder = run / LEASE_FOLDER
         self._is_unit = is_unit
         self._needs_supervision = asyncio.Event()
+        self._idle_fifo: int | None = None
+        """While this descriptor is open, a guard without leases sleeps and writes no heartbeat."""
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
         """Write a lease file, so that a replica's container is killed at ``deadline``.
@@ -75,6 +78,7 @@ class LeaseGuard:
         line = f"{deadline:.2f} {pidfile} {container}\n"
         files.make_folder(self.folder)
         files.write_without_fsync(str(self._path(slot)), line.encode())
+        self._end_idle_sleep()
 
     def remove(self, slot: Slot) -> None:
         """Delete a replica's lease file; call this only after its container is gone."""
@@ -122,24 +126,45 @@ class LeaseGuard:
         Raises `StoreError` if the folder cannot be created or the shell cannot start.
         """
         files.make_folder(self.folder)
+        self._end_idle_sleep()
         if self._is_unit:
+            self.has_seen(now - HEARTBEAT_MAX_AGE)  # wakes a guard that has overslept
             return
         self._needs_supervision.set()
         if not self.is_guarded(now):
             self._kill()
+            self._create_fifo()
             _start(watchdog_command(self.folder.parent))
 
     async def supervise(self, clock: Callable[[], float]) -> None:
         """Restart the guard as soon as it exits while there are leases; run until cancelled.
 
         The next renewal would be too late: if the daemon hangs first, nothing enforces the leases.
+        A guard in its own unit always runs, and is left to sleep until it is needed.
         """
+        if self._is_unit:
+            self._create_fifo()
+            with suppress(OSError):
+                self._idle_fifo = os.open(self.folder / WAKE_FIFO, os.O_RDWR | os.O_NONBLOCK)
         while True:
             await self._needs_supervision.wait()
             # The timeout also paces the restarts of a guard that cannot run.
             await wait_until(clock, lambda: self.is_guarded(clock()))
             with suppress(StoreError, OSError):  # the next renewal retries, and reports the error
                 await self._restart_after_exit(clock)
+
+    def _create_fifo(self) -> None:
+        with suppress(OSError):  # it exists, or else the guard runs `sleep`
+            files.make_folder(self.folder)
+            os.mkfifo(self.folder / WAKE_FIFO, files.PRIVATE_MODE)
+
+    def _end_idle_sleep(self) -> None:
+        """Make the guard check for leases at once, and regularly from now on."""
+        if self._idle_fifo is not None:
+            with suppress(OSError):  # closing it wakes the guard too, but one round later
+                os.write(self._idle_fifo, b"\n")
+            os.close(self._idle_fifo)
+            self._idle_fifo = None
 
     async def _restart_after_exit(self, clock: Callable[[], float]) -> None:
         try:

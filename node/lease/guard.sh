@@ -7,6 +7,8 @@
 #                  /proc/uptime. Files are replaced by rename, so reads are atomic.
 # FOLDER/*.killed  written after a kill. The daemon deletes it and emits an event.
 # FOLDER/guard     the guard's heartbeat, written every round: seconds since boot, PID.
+# FOLDER/wake      a FIFO on which the guard waits. The daemon may hold it open until it
+#                  first needs the guard; without leases, the guard sleeps for that long.
 #
 # After its deadline a container is killed whenever it is seen, so one that starts under
 # a stale lease dies too. A line with an unreadable deadline counts as expired, to be
@@ -18,8 +20,14 @@
 # The guard sleeps as long as the known leases allow. After writing a new lease, the
 # daemon sends SIGCONT until the heartbeat shows it was seen, then starts the container.
 #
-# Everything but `sleep` is a shell built-in, so it costs one short process every few
-# seconds. It exits when its folder is gone or another guard is running there.
+# Under bash it starts no process, so it needs little CPU time and no working disk. Other
+# shells run `sleep`. It exits when its folder is gone or another guard is running there.
+
+# Before bash 5.2, `read -t` can miss its timeout. In POSIX mode, a signal ends a `read`.
+is_recent='((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 502))'
+if [ -z "$GUARD_HAS_BASH" ] && bash -c "$is_recent" 2>/dev/null; then
+    GUARD_HAS_BASH=1 LC_ALL=C exec bash --posix "$0" "$@"
+fi
 
 folder=$1
 calm=250   # hundredths of a second between checks, unless woken by SIGCONT
@@ -82,7 +90,33 @@ taken() {
     [ -d "/proc/$other/cwd" ] && count "$beat" && [ $((now - hundredths)) -lt $fresh ]
 }
 
+# Waits for $1 seconds, or until SIGCONT arrives.
+pause_for() {
+    if [ -n "$GUARD_HAS_BASH" ] && [ -p wake ]; then
+        read -r -t "$1" _ <>wake
+        [ $? -eq 1 ] || return # 1 means that the FIFO has failed
+    fi
+    # On a failed disk `sleep` cannot start. The loop then spins, but must not flood the journal.
+    sleep "$1" 2>/dev/null &
+    # Unlike `sleep`, `wait` returns on a signal; the sleep is then no longer needed.
+    wait $! || kill $! 2>/dev/null
+}
+
+# Waits while the daemon holds the FIFO open, or until SIGCONT. Fails if nobody holds it.
+await_daemon() {
+    # Opening a FIFO only for reading would block while it has no writer.
+    [ -p wake ] && command exec 3<>wake 4<wake 3>&- || return
+    read -r _ <&4
+    [ $? -ne 1 ]
+}
+
+# A shell's code is read from the disk when it first runs, which may be after a disk failure.
+# So run the commands of a kill once, without effect.
 round=0
+strike /dev/null // # no cgroup's path contains this
+kill -CONT $$ 2>/dev/null
+read -r -t 1 _ </dev/null 2>/dev/null
+
 while [ -d "$folder" ]; do
     read -r uptime rest </proc/uptime || exit 1
     count "$uptime" || exit 1
@@ -115,8 +149,5 @@ while [ -d "$folder" ]; do
     ??) seconds=0.$pause ;;
     *) seconds=${pause%??}.${pause#?} ;;
     esac
-    # On a failed disk `sleep` cannot start. The loop then spins, but must not flood the journal.
-    sleep "$seconds" 2>/dev/null &
-    # Unlike `sleep`, `wait` returns on a signal; the sleep is then no longer needed.
-    wait $! || kill $! 2>/dev/null
+    [ "$lease" = '*.lease' ] && await_daemon || pause_for "$seconds"
 done

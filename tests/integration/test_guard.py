@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from edge.names import Slot
-from node.lease.guard import LeaseGuard
+from node.lease.guard import WAKE_FIFO, LeaseGuard, watchdog_command
 from tests.support.labs import ROOT
 from tests.support.podman_box import PodmanBox
 
@@ -174,6 +174,30 @@ def test_a_stale_pid_file_kills_no_foreign_container(leases, container, tmp_path
     guard(leases, now(), tmp_path / "pidfile", "f" * 64)
     time.sleep(SOON)
     assert not container.is_gone
+
+
+def test_the_first_kill_reads_no_code_from_the_disk(container, tmp_path):
+    """The disk may have failed by then, and bash would die of SIGBUS."""
+    bash = Path(shutil.copy("/bin/bash", tmp_path))
+    leases = LeaseGuard(tmp_path, is_unit=True)
+    leases.folder.mkdir()
+    os.mkfifo(leases.folder / WAKE_FIFO)
+    with subprocess.Popen(watchdog_command(tmp_path), env={"PATH": tmp_path}) as shell:
+        try:
+            until(lambda: leases.is_guarded(now()))
+            with bash.open("rb") as file:
+                os.fsync(file.fileno())
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            before = major_page_faults(shell.pid)
+            guard(leases, now() + SOON, container.pidfile, container.id)
+            until(lambda: leases.take_kills() == [SLOT])
+            assert major_page_faults(shell.pid) == before
+        finally:
+            shell.kill()
+
+
+def major_page_faults(pid: int) -> int:
+    return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[9])
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])

@@ -2,11 +2,12 @@
 
 import asyncio
 import os
+import shutil
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -122,6 +123,70 @@ def test_frequent_wakeups_leave_no_child_processes(guarded):
     until(lambda: len(children.read_text().split()) <= 2, within=60.0)
 
 
+def test_the_guard_waits_without_starting_a_process(guarded):
+    (pid,) = guards_of(guarded)
+    before = page_faults_of_children(pid)
+    guarded.write(SLOT, now() - 1, Path(os.devnull), CONTAINER)  # this makes its rounds short
+    await_rounds(guarded, 3)
+    assert page_faults_of_children(pid) == before
+
+
+def test_the_guard_works_without_bash(leases, tmp_path):
+    (tmp_path / "sleep").symlink_to(shutil.which("sleep") or "")
+    leases.write(SLOT, now() - 1, Path(os.devnull), CONTAINER)
+    os.mkfifo(leases.folder / guard.WAKE_FIFO)
+    with subprocess.Popen(guard.watchdog_command(tmp_path), env={"PATH": tmp_path}) as shell:
+        try:
+            until(lambda: leases.is_guarded(now()))
+            await_rounds(leases, 3)
+            assert page_faults_of_children(shell.pid) > 0
+        finally:
+            shell.kill()
+
+
+@pytest.fixture
+async def idle_unit(tmp_path: Path) -> AsyncIterator[LeaseGuard]:
+    """A guard that was started as its unit would, and whose daemon has not needed it yet."""
+    leases = LeaseGuard(tmp_path, is_unit=True)
+    supervisor = asyncio.create_task(leases.supervise(now))
+    await asyncio.sleep(0)
+    with subprocess.Popen(guard.watchdog_command(tmp_path)) as unit:
+        try:
+            until(lambda: "pipe_read" in Path(f"/proc/{unit.pid}/wchan").read_text())
+            yield leases
+        finally:
+            unit.kill()
+    supervisor.cancel()
+    leases.ensure_running(now())
+
+
+async def test_an_idle_unit_sleeps_until_a_fence_is_set(idle_unit):
+    leases = idle_unit
+    until(lambda: not leases.is_guarded(now()))
+    leases.set_fences({CONTAINER: now()})
+    await_rounds(leases, 3)
+
+
+@pytest.mark.usefixtures("idle_unit")
+async def test_an_idle_unit_answers_the_updater(tmp_path):
+    since = now()
+    until(lambda: LeaseGuard(tmp_path).has_seen(since))
+
+
+def test_an_idle_unit_resumes_its_heartbeat_when_its_daemon_dies(leases, tmp_path):
+    """The next daemon may be of release 0.6.0, which expects a recent heartbeat."""
+    leases.folder.mkdir()
+    os.mkfifo(leases.folder / guard.WAKE_FIFO)
+    with (leases.folder / guard.WAKE_FIFO).open("r+b", buffering=0):
+        unit = subprocess.Popen(guard.watchdog_command(tmp_path))
+        until(lambda: "pipe_read" in Path(f"/proc/{unit.pid}/wchan").read_text())
+    with unit:
+        try:
+            await_rounds(leases, 2)
+        finally:
+            unit.kill()
+
+
 def test_hung_guard_is_replaced(guarded):
     (pid,) = guards_of(guarded)
     os.kill(pid, signal.SIGSTOP)
@@ -218,6 +283,17 @@ def test_no_lease_file_makes_the_guard_kill_an_unrelated_process(guarded, tmp_pa
     assert bystander.poll() is None
     bystander.kill()
     bystander.wait()
+
+
+def await_rounds(leases: LeaseGuard, count: int) -> None:
+    """Wait for more heartbeats, without waking the guard."""
+    for _ in range(count):
+        last = heartbeat_time(leases)
+        until(lambda last=last: heartbeat_time(leases) > last)
+
+
+def page_faults_of_children(pid: int) -> int:
+    return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[8])
 
 
 def heartbeat_time(leases: LeaseGuard) -> float:
