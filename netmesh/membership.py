@@ -13,6 +13,7 @@ is not an error: a local pause is not counted against other members.
 Das, Gupta, Motivala: "SWIM", DSN 2002. Dadgar, Phillips, Currey: "Lifeguard", 2018.
 """
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from random import Random
@@ -130,7 +131,7 @@ class Membership:
             elif neighbour.state not in REACHABLE_STATES:
                 due_at = neighbour.handshake_at
             else:
-                continue
+                due_at = neighbour.deferred_probe_at
             soonest = min(soonest, due_at)
         return min(soonest, self._heartbeat_at)
 
@@ -173,6 +174,7 @@ class Membership:
         effects += self.prober.process_probe_timeouts(now)
         effects += self._detect_failures(now)
         effects += self.prober.probe_next_peers(now)
+        effects += self.prober.send_deferred_probes(now)
         effects += self.handshakes.send_due_handshakes(now, has_broker=self.prober.has_broker)
         return [*effects, *self._send_heartbeat(now)]
 
@@ -323,6 +325,7 @@ class Membership:
         was_dead = sender.state == "dead"
         sender.stalls.end_silence(now, was_dead=was_dead, has_restarted=received.is_first)
         sender.heard_at = now
+        sender.deferred_probe_at = math.inf
         sender.path = received.route.via
         sender.flags = payload.flags
         sender.incarnation = payload.incarnation

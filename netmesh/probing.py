@@ -9,6 +9,7 @@ path: directly, at each of its addresses, through neighbours and through the bro
 """
 
 from collections.abc import Mapping
+from math import inf
 from random import Random
 
 from msgspec import Struct, field
@@ -28,6 +29,7 @@ Each wake-up is costly on a small CPU, so a probe that is due soon is sent toget
 the reply to an incoming one.
 """
 TRIGGERED_PROBE_DELAY = 0.05  # seconds added after an incoming probe triggered ours
+DEFERRED_PROBE_DELAY = 0.03  # seconds to wait for a member's probe, which makes ours needless
 PROBES_PER_INTERVAL = 2
 RELAXED_PROBE_INTERVAL = 1.4
 """Seconds between probes where nothing can fail over.
@@ -90,6 +92,7 @@ class Prober(Struct, kw_only=True):
     has_broker: bool = False
     is_relaxed: bool = False
     interval: float = PROBE_INTERVAL
+    probes_per_interval: int = PROBES_PER_INTERVAL
     network: LinkQualityEstimate = field(default_factory=LinkQualityEstimate)
     """The packet loss and round-trip time, estimated over all probes to healthy devices."""
     health: float = 0.0
@@ -117,6 +120,9 @@ class Prober(Struct, kw_only=True):
             self.next_at = min(self.next_at, now)
         self.is_relaxed = is_relaxed
         self.interval = RELAXED_PROBE_INTERVAL if is_relaxed else PROBE_INTERVAL
+        self.probes_per_interval = (
+            RELAXED_PROBES_PER_INTERVAL if is_relaxed else PROBES_PER_INTERVAL
+        )
 
     def extend_deadlines_after_pause(self, seconds: float) -> None:
         """Extend all probe deadlines by the time for which this process was stalled."""
@@ -127,13 +133,27 @@ class Prober(Struct, kw_only=True):
             if neighbour.failure_check is not None:
                 neighbour.failure_check.postpone_timers(seconds)
 
-    def probe_next_peers(self, now: float) -> list[SendInstruction]:
+    def send_deferred_probes(self, now: float) -> list[SendInstruction]:
+        """Probe the members whose own probe was expected, but has not arrived."""
+        sent: list[SendInstruction] = []
+        for neighbour in self.neighbours.values():
+            if neighbour.deferred_probe_at <= now:
+                neighbour.deferred_probe_at = inf
+                if self._is_due(neighbour, now):
+                    sent += self.probe(neighbour, neighbour.route(now), now)
+        return sent
+
+    def probe_next_peers(self, now: float, *, is_triggered: bool = False) -> list[SendInstruction]:
         """Send probes to the next devices in the rotation, if the probe interval has passed."""
         if now < self.next_at:
             return []
         self.next_at = max(self.next_at + self.interval, now + self.interval / 2)
         sent: list[SendInstruction] = []
         for neighbour in self._pick(now):
+            if is_triggered and self._should_probe_first(neighbour, now):
+                due_at = min(now, neighbour.heard_at + self.interval)
+                neighbour.deferred_probe_at = max(now, due_at + DEFERRED_PROBE_DELAY)
+                continue
             sent += self.probe(neighbour, neighbour.route(now), now)
             is_indirect = neighbour.route(now) is neighbour.indirect_route
             if is_indirect and now - neighbour.probed_directly_at >= DIRECT_RETRY_INTERVAL:
@@ -155,7 +175,7 @@ class Prober(Struct, kw_only=True):
         if not self.next_at - self.interval / 2 <= now < self.next_at:
             return []
         self.next_at = now
-        sent = self.probe_next_peers(now)
+        sent = self.probe_next_peers(now, is_triggered=True)
         self.next_at += TRIGGERED_PROBE_DELAY  # so that the same peer triggers the next probes too
         return sent
 
@@ -318,8 +338,10 @@ class Prober(Struct, kw_only=True):
 
     def _pick(self, now: float) -> list[Neighbour]:
         """Return the next devices in the round that were not seen just now."""
+        count = self.probes_per_interval
+        if len(self.neighbours) <= count:
+            return [each for each in self.neighbours.values() if self._is_due(each, now)]
         picked: list[Neighbour] = []
-        count = RELAXED_PROBES_PER_INTERVAL if self.is_relaxed else PROBES_PER_INTERVAL
         for _ in range(len(self.neighbours)):
             if not self._queue:
                 self._queue = list(self.neighbours)
@@ -330,6 +352,16 @@ class Prober(Struct, kw_only=True):
             if len(picked) == count:
                 break
         return picked
+
+    def _should_probe_first(self, peer: Neighbour, now: float) -> bool:
+        """Return whether to wait for a peer's probe, because ours would cross it.
+
+        At a small site, one probe triggers all members at once, and each would probe all others.
+        One exchange shows both ends that the other is alive, so the lower device ID begins it.
+        """
+        if len(self.neighbours) > self.probes_per_interval or peer.indirect_route is not None:
+            return False
+        return peer.device < self.transport.me and now - peer.answered_at < RTT_SAMPLE_INTERVAL
 
     def _is_due(self, target: Neighbour, now: float) -> bool:
         if not target.is_reachable or target.failure_check is not None:
