@@ -112,4 +112,4 @@ def _is_rotated(log: os.DirEntry[str]) -> bool:
 
 
 def _has_kept_file(log: Path) -> bool:
-    return any(Path(f"{log}{each}").exists() for each in (CURRENT_SUFFIX, PREVIOUS_SUFFIX))
+    return any(os.access(f"{log}{each}", os.F_OK) for each in (CURRENT_SUFFIX, PREVIOUS_SUFFIX))

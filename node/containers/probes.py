@@ -175,7 +175,9 @@ async def _connect(target: DialTarget, within: float) -> socket.socket:
         try:
             with ExitStack() as on_error:
                 connection = on_error.enter_context(socket.socket(family, kind))
-                await asyncio.get_running_loop().sock_connect(connection, address)
+                # A local handshake ends just after this call, so the next one need not wait.
+                if connection.connect_ex(address):
+                    await asyncio.get_running_loop().sock_connect(connection, address)
                 on_error.pop_all()
                 return connection
         except OSError as error:
