@@ -3,7 +3,8 @@
 Every `PROBE_INTERVAL` seconds, the next two members that were not just seen are probed,
 in an order that is shuffled each round. So traffic does not depend on the size of the
 site (SWIM, section 4.3). Devices fall into step, because an incoming probe triggers the
-next outgoing one. A member that does not reply in time is probed repeatedly on every
+next outgoing one. At a small site, a triggered device first waits for the probes of those
+with lower IDs. A member that does not reply in time is probed repeatedly on every
 path: directly, at each of its addresses, through neighbours and through the broker.
 `netmesh.failure_detector` decides when it counts as dead.
 """

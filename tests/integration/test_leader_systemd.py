@@ -9,6 +9,7 @@ from tests.support import leader_program, packaged_fleet
 from tests.support.leader_program import wait_for_leader
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
+GUARD_PID = "$(systemctl show -P MainPID edge-guard)"
 
 
 def test_leader_outlasts_a_restart_of_the_unit_and_is_killed_after_a_stop(tmp_path) -> None:
@@ -19,9 +20,14 @@ def test_leader_outlasts_a_restart_of_the_unit_and_is_killed_after_a_stop(tmp_pa
             device.join()
         addresses = {each.name: each.address for each in devices}
         lab.edgectl("node", "approve", *addresses)
+        for device in devices:
+            device.wait(lambda device=device: is_guard_idle(device), "the idle guard sleeps")
         leader_program.deploy(lab)
         before = wait_for_leader(addresses)
         leader = next(each for each in devices if each.name == before["node"])
+
+        assert not is_guard_idle(leader)
+        assert leader.run(f"cat /proc/{GUARD_PID}/comm").strip() == "bash"
 
         leader.run("systemctl restart edge-node")
         # The unit counts as started before the daemon listens.
@@ -37,6 +43,10 @@ def test_leader_outlasts_a_restart_of_the_unit_and_is_killed_after_a_stop(tmp_pa
         assert not leader.containers("till")
         leader.run("systemctl start edge-node")
         assert wait_for_leader(addresses)["node"] != leader.name
+
+
+def is_guard_idle(device: Device) -> bool:
+    return "pipe_read" in device.run(f"cat /proc/{GUARD_PID}/wchan")
 
 
 def lease_left(device: Device) -> float:
