@@ -370,7 +370,7 @@ class Membership:
         match body:
             case wire.Ping():
                 effects += self._acknowledge(sender, body, route, now)
-                effects += self.prober.probe_if_nearly_due(now)
+                effects += self.prober.probe_if_nearly_due(sender, now)
             case wire.Ack():
                 was_indirect = sender.is_indirect
                 self.prober.record_reply(body.number, sender, now)

@@ -3,8 +3,8 @@
 Every `PROBE_INTERVAL` seconds, the next two members that were not just seen are probed,
 in an order that is shuffled each round. So traffic does not depend on the size of the
 site (SWIM, section 4.3). Devices fall into step, because an incoming probe triggers the
-next outgoing one. At a small site, a triggered device first waits for the probes of those
-with lower IDs. A member that does not reply in time is probed repeatedly on every
+next outgoing one. At a small site, the devices take turns to begin a round, and each pair
+has only one exchange in it. A member that does not reply in time is probed repeatedly on every
 path: directly, at each of its addresses, through neighbours and through the broker.
 `netmesh.failure_detector` decides when it counts as dead.
 """
@@ -149,6 +149,9 @@ class Prober(Struct, kw_only=True):
         if now < self.next_at:
             return []
         self.next_at = max(self.next_at + self.interval, now + self.interval / 2)
+        if self._is_small_site and not is_triggered:
+            # It is the next member's turn. The jitter separates two that began this round.
+            self.next_at += self.rng.uniform(0.3, 0.7) * TRIGGERED_PROBE_DELAY
         sent: list[SendInstruction] = []
         for neighbour in self._pick(now):
             if is_triggered and self._should_probe_first(neighbour, now):
@@ -168,7 +171,7 @@ class Prober(Struct, kw_only=True):
         routes = (Route(via="direct", address=each) for each in target.candidate_addresses[1:])
         return [sent for route in routes for sent in self.transport.send(target, ping, route, 0)]
 
-    def probe_if_nearly_due(self, now: float) -> list[SendInstruction]:
+    def probe_if_nearly_due(self, sender: Neighbour, now: float) -> list[SendInstruction]:
         """Send the next probes now if they are nearly due, to save a wake-up.
 
         Overdue probes are left to the next tick, which uses the delay to detect a stalled process.
@@ -177,7 +180,8 @@ class Prober(Struct, kw_only=True):
             return []
         self.next_at = now
         sent = self.probe_next_peers(now, is_triggered=True)
-        self.next_at += TRIGGERED_PROBE_DELAY  # so that the same peer triggers the next probes too
+        if not self._begins_round_after(sender):
+            self.next_at += TRIGGERED_PROBE_DELAY  # so that a peer triggers the next probes too
         return sent
 
     def probe(self, target: Neighbour, route: Route | None, now: float) -> list[SendInstruction]:
@@ -337,10 +341,26 @@ class Prober(Struct, kw_only=True):
             paths.add("broker")
         return frozenset(paths)
 
+    @property
+    def _is_small_site(self) -> bool:
+        """Return whether each round of probes covers all members."""
+        return len(self.neighbours) <= self.probes_per_interval
+
+    def _begins_round_after(self, sender: Neighbour) -> bool:
+        """Return whether it is this device's turn to begin the round after that of ``sender``.
+
+        At a small site, the members take turns in the order of their IDs. So each of them measures
+        its round-trip times without extra probes.
+        """
+        if not self._is_small_site:
+            return False
+        me = self.transport.me
+        members = sorted([me, *(k for k, each in self.neighbours.items() if each.is_reachable)])
+        return members[members.index(me) - 1] == sender.device
+
     def _pick(self, now: float) -> list[Neighbour]:
         """Return the next devices in the round that were not seen just now."""
-        count = self.probes_per_interval
-        if len(self.neighbours) <= count:
+        if self._is_small_site:
             return [each for each in self.neighbours.values() if self._is_due(each, now)]
         picked: list[Neighbour] = []
         for _ in range(len(self.neighbours)):
@@ -350,7 +370,7 @@ class Prober(Struct, kw_only=True):
             neighbour = self.neighbours.get(self._queue.pop())
             if neighbour is not None and neighbour not in picked and self._is_due(neighbour, now):
                 picked.append(neighbour)
-            if len(picked) == count:
+            if len(picked) == self.probes_per_interval:
                 break
         return picked
 
@@ -360,7 +380,7 @@ class Prober(Struct, kw_only=True):
         At a small site, one probe triggers all members at once, and each would probe all others.
         One exchange shows both ends that the other is alive, so the lower device ID begins it.
         """
-        if len(self.neighbours) > self.probes_per_interval or peer.indirect_route is not None:
+        if not self._is_small_site or peer.indirect_route is not None:
             return False
         return peer.device < self.transport.me and now - peer.answered_at < RTT_SAMPLE_INTERVAL
 

@@ -1,4 +1,4 @@
-"""At a small site, the members that one probe triggers do not all probe each other."""
+"""At a small site, the members take turns to begin a round, and their probes do not cross."""
 
 import pytest
 
@@ -17,12 +17,12 @@ def settled_site(seed: int) -> Net:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_each_pair_has_little_more_than_one_exchange_in_a_round(seed):
+def test_each_pair_has_one_exchange_in_a_round(seed):
     net = settled_site(seed)
     datagrams = []
     net.tap = lambda _, datagram: datagrams.append(datagram)
     net.run(ROUNDS * PROBE_INTERVAL)
-    assert len(datagrams) / ROUNDS < 7.5
+    assert len(datagrams) / ROUNDS < 6.6
 
 
 @pytest.mark.parametrize("seed", range(3))
