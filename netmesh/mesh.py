@@ -1,9 +1,8 @@
 """Runs the membership state machine in its own thread, on one UDP socket.
 
 A daemon that is blocked on a slow SD card must not look dead to its neighbours. So the
-mesh replies from its own thread, and shares only a request queue and the newest
-`MeshView` with the daemon. All methods are thread-safe; callbacks run in the mesh
-thread.
+mesh replies from its own thread, and never waits for the daemon's I/O. All methods are
+thread-safe. Callbacks run in the mesh thread; `send_by_broker` also in that of a sender.
 """
 
 import os
@@ -81,6 +80,9 @@ class Mesh(Struct, kw_only=True):
     """Whether the socket is dual-stack."""
     _wakeup_pipe: tuple[int, int] = (-1, -1)
     _thread: threading.Thread | None = None
+    _sleeping_machine: Membership | None = None
+    """The state machine while its thread waits; use it only with `_machine_lock`."""
+    _machine_lock: threading.Lock = field(default_factory=threading.Lock)
     _is_stopping: bool = False
     _burst_length: int = 0
     """Datagrams read in a row with more waiting. A tick waits for those, which may be replies."""
@@ -135,7 +137,13 @@ class Mesh(Struct, kw_only=True):
 
     def send_message(self, device: str, body: bytes) -> None:
         """Send one message of up to 600 bytes, best effort."""
-        self._submit(lambda machine, now: machine.send_message(device, body, now))
+        with self._machine_lock:  # waking the thread would cost more than the message
+            machine = None if self._requests else self._sleeping_machine
+            effects = machine.send_message(device, body, seconds_since_boot()) if machine else None
+        if effects is None:
+            self._submit(lambda machine, now: machine.send_message(device, body, now))
+        else:
+            self._perform(effects)
 
     def add_candidate_address(self, device: str, address: Address) -> None:
         """Add an unverified address to try for a member."""
@@ -201,7 +209,10 @@ class Mesh(Struct, kw_only=True):
             # A tick usually comes in time to refresh the view, saving a wake-up.
             wake_at = min(deadline, viewed_at + 2 * VIEW_REFRESH_INTERVAL)
             timeout = max(0.0, wake_at - seconds_since_boot())
+            self._sleeping_machine = machine
             ready = dict(waiting.poll(timeout * 1000))
+            with self._machine_lock:
+                self._sleeping_machine = None
             if pipe in ready:  # drain first, so no later wake-up is lost
                 os.read(pipe, 4096)
             effects = self._run_requests(machine)

@@ -77,12 +77,12 @@ class LeaseGuard:
         """
         line = f"{deadline:.2f} {pidfile} {container}\n"
         files.make_folder(self.folder)
-        files.write_without_fsync(str(self._path(slot)), line.encode())
+        files.write_without_fsync(self._path(slot), line.encode())
         self._end_idle_sleep()
 
     def remove(self, slot: Slot) -> None:
         """Delete a replica's lease file; call this only after its container is gone."""
-        files.remove(self._path(slot))
+        files.remove(Path(self._path(slot)))
 
     def set_fences(self, deadlines: Mapping[str, float]) -> None:
         """Have the guard kill each of these containers at its deadline; the keys are their IDs.
@@ -125,7 +125,6 @@ class LeaseGuard:
 
         Raises `StoreError` if the folder cannot be created or the shell cannot start.
         """
-        files.make_folder(self.folder)
         self._end_idle_sleep()
         if self._is_unit:
             self.has_seen(now - HEARTBEAT_MAX_AGE)  # wakes a guard that has overslept
@@ -133,6 +132,7 @@ class LeaseGuard:
         self._needs_supervision.set()
         if not self.is_guarded(now):
             self._kill()
+            files.make_folder(self.folder)
             self._create_fifo()
             _start(watchdog_command(self.folder.parent))
 
@@ -205,8 +205,8 @@ class LeaseGuard:
         finally:
             os.close(descriptor)
 
-    def _path(self, slot: Slot) -> Path:
-        return self.folder / f"{slot.replace('/', ':')}{LEASE_SUFFIX}"
+    def _path(self, slot: Slot) -> str:
+        return f"{self.folder}/{slot.replace('/', ':')}{LEASE_SUFFIX}"
 
     def _read_heartbeat(self) -> tuple[float, int] | None:
         """Return the time of the lease watchdog's last check, and its PID."""

@@ -284,7 +284,7 @@ async def test_granted_lease_postpones_the_next_wakeup(
 
 def wakes_within(site: FailoverLoop) -> float:
     """Return the seconds until the loop next checks its leases."""
-    alarm = site._sleep  # noqa: SLF001 - not exposed otherwise
+    alarm = site._timer  # noqa: SLF001 - not exposed otherwise
     at = alarm.when() if alarm else None
     assert at is not None
     return at - asyncio.get_running_loop().time()

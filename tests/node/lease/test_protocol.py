@@ -199,8 +199,9 @@ def test_renewal_may_be_sent_early() -> None:
     for name in ("d-b", "d-v"):
         holder.receive(LeaseGranted(SLOT, 1, first.round), name, VOTERS, 100.0)
     assert holder.next_request_time() == pytest.approx(102.6)
-    assert holder.next_request(1, 101.2) is None
-    assert holder.next_request(1, 101.4) is not None
+    assert holder.next_request(1, 101.2, may_renew_early=True) is None
+    assert holder.next_request(1, 101.4) is None
+    assert holder.next_request(1, 101.4, may_renew_early=True) is not None
 
 
 def renewed(holder: LeaseHolder, now: float, voters: frozenset[str]) -> list[str]:
