@@ -67,7 +67,7 @@ class LeaseGuard:
         self._is_unit = is_unit
         self._needs_supervision = asyncio.Event()
         self._idle_fifo: int | None = None
-        """While this descriptor is open, a guard without leases sleeps and writes no heartbeat."""
+        """While this descriptor is open, a guard without leases checks only every 15 s."""
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
         """Write a lease file, so that a replica's container is killed at ``deadline``.
@@ -158,11 +158,18 @@ class LeaseGuard:
             files.make_folder(self.folder)
             os.mkfifo(self.folder / WAKE_FIFO, files.PRIVATE_MODE)
 
+    def _write_to_fifo(self) -> None:
+        with suppress(OSError):  # the guard is awake, or runs `sleep`
+            descriptor = os.open(self.folder / WAKE_FIFO, os.O_WRONLY | os.O_NONBLOCK)
+            try:
+                os.write(descriptor, b"\n")
+            finally:
+                os.close(descriptor)
+
     def _end_idle_sleep(self) -> None:
         """Make the guard check for leases at once, and regularly from now on."""
         if self._idle_fifo is not None:
-            with suppress(OSError):  # closing it wakes the guard too, but one round later
-                os.write(self._idle_fifo, b"\n")
+            self._write_to_fifo()  # closing it wakes the guard too, but one round later
             os.close(self._idle_fifo)
             self._idle_fifo = None
 
@@ -180,6 +187,7 @@ class LeaseGuard:
         heartbeat = self._read_heartbeat()
         if heartbeat is None or heartbeat[0] > since:
             return heartbeat is not None
+        self._write_to_fifo()
         # A guard in its own unit is hidden from us, so its PID cannot be verified.
         # SIGCONT is harmless to any other process.
         if heartbeat[1] > 1:

@@ -7,8 +7,8 @@
 #                  /proc/uptime. Files are replaced by rename, so reads are atomic.
 # FOLDER/*.killed  written after a kill. The daemon deletes it and emits an event.
 # FOLDER/guard     the guard's heartbeat, written every round: seconds since boot, PID.
-# FOLDER/wake      a FIFO on which the guard waits. The daemon may hold it open until it
-#                  first needs the guard; without leases, the guard sleeps for that long.
+# FOLDER/wake      a FIFO; a line in it wakes the guard. The daemon may hold it open until
+#                  it first needs the guard, which meanwhile checks only rarely.
 #
 # After its deadline a container is killed whenever it is seen, so one that starts under
 # a stale lease dies too. A line with an unreadable deadline counts as expired, to be
@@ -18,25 +18,26 @@
 # after the container. If the PID file is no help, all processes are searched.
 #
 # The guard sleeps as long as the known leases allow. After writing a new lease, the
-# daemon sends SIGCONT until the heartbeat shows it was seen, then starts the container.
+# daemon wakes it until the heartbeat shows it was seen, then starts the container.
 #
 # Under bash it starts no process, so it needs little CPU time and no working disk. Other
-# shells run `sleep`. It exits when its folder is gone or another guard is running there.
+# shells run `sleep`, and are woken by SIGCONT. It exits when its folder is gone or
+# another guard is running there.
 
-# Before bash 5.2, `read -t` can miss its timeout. In POSIX mode, a signal ends a `read`.
+# Before bash 5.2, and in POSIX mode, `read -t` relies on SIGALRM and can hang forever.
 is_recent='((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 502))'
 if [ -z "$GUARD_HAS_BASH" ] && bash -c "$is_recent" 2>/dev/null; then
-    GUARD_HAS_BASH=1 LC_ALL=C exec bash --posix "$0" "$@"
+    GUARD_HAS_BASH=1 LC_ALL=C exec bash +o posix "$0" "$@"
 fi
 
 folder=$1
-calm=250   # hundredths of a second between checks, unless woken by SIGCONT
+calm=250   # hundredths of a second between checks, unless woken
 alert=50   # the same while a lease is expired: its container lives at most this long
 fresh=500  # age at which another guard's heartbeat is stale
+idle=15    # seconds between checks until it is needed; an updater waits 20 s for one
 search=4   # rounds between searches through all processes
 
 trap '' HUP INT
-trap : CONT
 cd "$folder" || exit 1
 
 # Converts seconds in $1 (12.34, as in /proc/uptime) to $hundredths, or fails.
@@ -90,23 +91,29 @@ taken() {
     [ -d "/proc/$other/cwd" ] && count "$beat" && [ $((now - hundredths)) -lt $fresh ]
 }
 
-# Waits for $1 seconds, or until SIGCONT arrives.
+has_fifo() {
+    [ -n "$GUARD_HAS_BASH" ] && [ -p wake ]
+}
+
+# Waits for $1 seconds, or until it is woken.
 pause_for() {
-    if [ -n "$GUARD_HAS_BASH" ] && [ -p wake ]; then
+    if has_fifo; then
         read -r -t "$1" _ <>wake
         [ $? -eq 1 ] || return # 1 means that the FIFO has failed
     fi
+    trap : CONT
     # On a failed disk `sleep` cannot start. The loop then spins, but must not flood the journal.
     sleep "$1" 2>/dev/null &
     # Unlike `sleep`, `wait` returns on a signal; the sleep is then no longer needed.
     wait $! || kill $! 2>/dev/null
+    trap - CONT
 }
 
-# Waits while the daemon holds the FIFO open, or until SIGCONT. Fails if nobody holds it.
-await_daemon() {
+# Waits longer while the daemon holds the FIFO open. Fails as soon as nobody holds it.
+pause_until_needed() {
     # Opening a FIFO only for reading would block while it has no writer.
-    [ -p wake ] && command exec 3<>wake 4<wake 3>&- || return
-    read -r _ <&4
+    has_fifo && exec 3<>wake 4<wake 3>&- || return
+    read -r -t $idle _ <&4
     [ $? -ne 1 ]
 }
 
@@ -114,7 +121,7 @@ await_daemon() {
 # So run the commands of a kill once, without effect.
 round=0
 strike /dev/null // # no cgroup's path contains this
-kill -CONT $$ 2>/dev/null
+kill -0 $$ 2>/dev/null
 read -r -t 1 _ </dev/null 2>/dev/null
 
 while [ -d "$folder" ]; do
@@ -149,5 +156,5 @@ while [ -d "$folder" ]; do
     ??) seconds=0.$pause ;;
     *) seconds=${pause%??}.${pause#?} ;;
     esac
-    [ "$lease" = '*.lease' ] && await_daemon || pause_for "$seconds"
+    [ "$lease" = '*.lease' ] && pause_until_needed || pause_for "$seconds"
 done

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from node.lease.guard import HEARTBEAT_MAX_AGE
 from tests.stock.device import Device
 from tests.support import leader_program, packaged_fleet
 from tests.support.leader_program import wait_for_leader
@@ -46,7 +47,9 @@ def test_leader_outlasts_a_restart_of_the_unit_and_is_killed_after_a_stop(tmp_pa
 
 
 def is_guard_idle(device: Device) -> bool:
-    return "pipe_read" in device.run(f"cat /proc/{GUARD_PID}/wchan")
+    line = "cut -d' ' -f1 /run/tutti-node/leases/guard /proc/uptime"
+    heartbeat, *_, now = device.run(line).split()
+    return float(now) - float(heartbeat) > HEARTBEAT_MAX_AGE
 
 
 def lease_left(device: Device) -> float:

@@ -152,7 +152,7 @@ async def idle_unit(tmp_path: Path) -> AsyncIterator[LeaseGuard]:
     await asyncio.sleep(0)
     with subprocess.Popen(guard.watchdog_command(tmp_path)) as unit:
         try:
-            until(lambda: "pipe_read" in Path(f"/proc/{unit.pid}/wchan").read_text())
+            await_idle_sleep(leases)
             yield leases
         finally:
             unit.kill()
@@ -160,29 +160,30 @@ async def idle_unit(tmp_path: Path) -> AsyncIterator[LeaseGuard]:
     leases.ensure_running(now())
 
 
+@pytest.mark.slow
 async def test_an_idle_unit_sleeps_until_a_fence_is_set(idle_unit):
-    leases = idle_unit
-    until(lambda: not leases.is_guarded(now()))
-    leases.set_fences({CONTAINER: now()})
-    await_rounds(leases, 3)
+    idle_unit.set_fences({CONTAINER: now()})
+    await_rounds(idle_unit, 4)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("idle_unit")
 async def test_an_idle_unit_answers_the_updater(tmp_path):
-    since = now()
-    until(lambda: LeaseGuard(tmp_path).has_seen(since))
+    """That of release 0.6.0 does not write to the FIFO."""
+    await_rounds(LeaseGuard(tmp_path), 1)
 
 
+@pytest.mark.slow
 def test_an_idle_unit_resumes_its_heartbeat_when_its_daemon_dies(leases, tmp_path):
     """The next daemon may be of release 0.6.0, which expects a recent heartbeat."""
     leases.folder.mkdir()
     os.mkfifo(leases.folder / guard.WAKE_FIFO)
     with (leases.folder / guard.WAKE_FIFO).open("r+b", buffering=0):
         unit = subprocess.Popen(guard.watchdog_command(tmp_path))
-        until(lambda: "pipe_read" in Path(f"/proc/{unit.pid}/wchan").read_text())
+        await_idle_sleep(leases)
     with unit:
         try:
-            await_rounds(leases, 2)
+            await_rounds(leases, 3)
         finally:
             unit.kill()
 
@@ -286,10 +287,19 @@ def test_no_lease_file_makes_the_guard_kill_an_unrelated_process(guarded, tmp_pa
 
 
 def await_rounds(leases: LeaseGuard, count: int) -> None:
-    """Wait for more heartbeats, without waking the guard."""
-    for _ in range(count):
-        last = heartbeat_time(leases)
-        until(lambda last=last: heartbeat_time(leases) > last)
+    """Wait for more heartbeats, without waking the guard. An idle one writes at most two."""
+    heartbeats = {heartbeat_time(leases)}
+
+    def has_enough() -> bool:
+        heartbeats.add(heartbeat_time(leases))
+        return len(heartbeats) > count
+
+    until(has_enough, within=25.0)
+
+
+def await_idle_sleep(leases: LeaseGuard) -> None:
+    until(lambda: leases.is_guarded(now()))
+    until(lambda: not leases.is_guarded(now()))
 
 
 def page_faults_of_children(pid: int) -> int:
