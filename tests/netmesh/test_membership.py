@@ -87,7 +87,8 @@ def test_probe_early_leaves_overdue_probes_to_the_next_tick():
     """The tick must see the pause, since others may have declared this device dead."""
     probing = settled(count=3).machines["n1"].prober
     due_at = probing.next_at
-    assert probing.probe_if_nearly_due(due_at + 5.0) == []
+    sender = next(iter(probing.neighbours.values()))
+    assert probing.probe_if_nearly_due(sender, due_at + 5.0) == []
     assert probing.next_at == due_at
 
 

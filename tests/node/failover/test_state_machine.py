@@ -388,10 +388,10 @@ def test_denial_from_an_abstaining_voter_does_not_take_a_strict_slot() -> None:
     machine.receive(OTHER, LeaseGranted(SLOT, 2, request.round), 100.1)
     claimed = view("alive", "alive", gossiped={HOLDER: claim(HOLDER, 1)})
     running = strict(claimed, planned={}, assigned={}, local={SLOT: RUNS})
-    outcome = machine.step(running, 102.2)
+    outcome = machine.step(running, 104.2)
     request = next(
         gossiped for _, gossiped in outcome.messages if isinstance(gossiped, LeaseRequest)
     )
     denied = LeaseDenied(SLOT, 1, request.round, "abstaining", HOLDER)
-    machine.receive(HOLDER, denied, 102.3)
-    assert machine.step(running, 102.4).owned == {SLOT: 2}
+    machine.receive(HOLDER, denied, 104.3)
+    assert machine.step(running, 104.4).owned == {SLOT: 2}
