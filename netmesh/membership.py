@@ -13,7 +13,6 @@ is not an error: a local pause is not counted against other members.
 Das, Gupta, Motivala: "SWIM", DSN 2002. Dadgar, Phillips, Currey: "Lifeguard", 2018.
 """
 
-import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from random import Random
@@ -131,7 +130,7 @@ class Membership:
             elif neighbour.state not in REACHABLE_STATES:
                 due_at = neighbour.handshake_at
             else:
-                due_at = neighbour.deferred_probe_at
+                continue
             soonest = min(soonest, due_at)
         return min(soonest, self._heartbeat_at)
 
@@ -174,7 +173,6 @@ class Membership:
         effects += self.prober.process_probe_timeouts(now)
         effects += self._detect_failures(now)
         effects += self.prober.probe_next_peers(now)
-        effects += self.prober.send_deferred_probes(now)
         effects += self.handshakes.send_due_handshakes(now, has_broker=self.prober.has_broker)
         return [*effects, *self._send_heartbeat(now)]
 
@@ -325,7 +323,6 @@ class Membership:
         was_dead = sender.state == "dead"
         sender.stalls.end_silence(now, was_dead=was_dead, has_restarted=received.is_first)
         sender.heard_at = now
-        sender.deferred_probe_at = math.inf
         sender.path = received.route.via
         sender.flags = payload.flags
         sender.incarnation = payload.incarnation
@@ -378,7 +375,7 @@ class Membership:
                     effects.append(VIEW_CHANGED)
                 effects += self._check_digest(sender, body.digest, now)
             case wire.Forward():
-                effects += self._forward(sender, body, route)
+                effects += self._forward(sender, body, route, now)
             case wire.Forwarded() if route.via != "peer":
                 inner = Route(via="peer", device=sender.device)
                 effects += self._open(body.datagram, inner, now)
@@ -406,7 +403,7 @@ class Membership:
         return [*sent, *self._check_digest(sender, ping.digest, now)]
 
     def _forward(
-        self, sender: Neighbour, body: wire.Forward, route: Route
+        self, sender: Neighbour, body: wire.Forward, route: Route, now: float
     ) -> list[SendInstruction]:
         """Forward a datagram, but only to a member that is reachable from here."""
         target = self.transport.by_id_hash.get(body.to)
@@ -414,7 +411,8 @@ class Membership:
             return []
         if not target.has_session or not target.is_reachable:
             return []
-        return self.transport.send(target, wire.Forwarded(body.datagram), target.direct_route, 0)
+        sent = self.transport.send(target, wire.Forwarded(body.datagram), target.direct_route, 0)
+        return sent + self.prober.join_failure_check(target, now)
 
     def _answer_query(self, sender: Neighbour, about: bytes, route: Route) -> list[SendInstruction]:
         member = self.transport.by_id_hash.get(about)

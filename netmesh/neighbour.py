@@ -90,8 +90,6 @@ class Neighbour(Struct, kw_only=True):
     """When the neighbour last replied to a probe, which proves two-way contact."""
     answered_directly_at: float = NEVER_TIMESTAMP
     probed_directly_at: float = NEVER_TIMESTAMP
-    deferred_probe_at: float = math.inf
-    """When to send a routine probe, unless a datagram from the neighbour arrives first."""
     lost_at: float = NEVER_TIMESTAMP
     confirmed_at: float = NEVER_TIMESTAMP
     path: PeerRouteKind = ""

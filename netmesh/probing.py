@@ -3,14 +3,13 @@
 Every `PROBE_INTERVAL` seconds, the next two members that were not just seen are probed,
 in an order that is shuffled each round. So traffic does not depend on the size of the
 site (SWIM, section 4.3). Devices fall into step, because an incoming probe triggers the
-next outgoing one. At a small site, the devices take turns to begin a round, and each pair
-has only one exchange in it. A member that does not reply in time is probed repeatedly on every
+next outgoing one. At a small site, the devices take turns to probe all others, which
+mostly only reply. A member that does not reply in time is probed repeatedly on every
 path: directly, at each of its addresses, through neighbours and through the broker.
 `netmesh.failure_detector` decides when it counts as dead.
 """
 
 from collections.abc import Mapping
-from math import inf
 from random import Random
 
 from msgspec import Struct, field
@@ -30,7 +29,8 @@ Each wake-up is costly on a small CPU, so a probe that is due soon is sent toget
 the reply to an incoming one.
 """
 TRIGGERED_PROBE_DELAY = 0.05  # seconds added after an incoming probe triggered ours
-DEFERRED_PROBE_DELAY = 0.03  # seconds to wait for a member's probe, which makes ours needless
+PROBED_WITHIN = PROBE_INTERVAL + failure_detector.TIMEOUT_MIN
+"""The seconds of silence before a failure check begins, if no probe is skipped."""
 PROBES_PER_INTERVAL = 2
 RELAXED_PROBE_INTERVAL = 1.4
 """Seconds between probes where nothing can fail over.
@@ -134,15 +134,10 @@ class Prober(Struct, kw_only=True):
             if neighbour.failure_check is not None:
                 neighbour.failure_check.postpone_timers(seconds)
 
-    def send_deferred_probes(self, now: float) -> list[SendInstruction]:
-        """Probe the members whose own probe was expected, but has not arrived."""
-        sent: list[SendInstruction] = []
-        for neighbour in self.neighbours.values():
-            if neighbour.deferred_probe_at <= now:
-                neighbour.deferred_probe_at = inf
-                if self._is_due(neighbour, now):
-                    sent += self.probe(neighbour, neighbour.route(now), now)
-        return sent
+    def join_failure_check(self, target: Neighbour, now: float) -> list[SendInstruction]:
+        """Check a member whose probe was skipped, because another needs help to reach it."""
+        was_skipped = self._is_small_site and now - target.heard_at > self.interval
+        return self.start_failure_check(target, now) if was_skipped else []
 
     def probe_next_peers(self, now: float, *, is_triggered: bool = False) -> list[SendInstruction]:
         """Send probes to the next devices in the rotation, if the probe interval has passed."""
@@ -154,9 +149,7 @@ class Prober(Struct, kw_only=True):
             self.next_at += self.rng.uniform(0.3, 0.7) * TRIGGERED_PROBE_DELAY
         sent: list[SendInstruction] = []
         for neighbour in self._pick(now):
-            if is_triggered and self._should_probe_first(neighbour, now):
-                due_at = min(now, neighbour.heard_at + self.interval)
-                neighbour.deferred_probe_at = max(now, due_at + DEFERRED_PROBE_DELAY)
+            if is_triggered and self._can_skip(neighbour, now):
                 continue
             sent += self.probe(neighbour, neighbour.route(now), now)
             is_indirect = neighbour.route(now) is neighbour.indirect_route
@@ -273,6 +266,8 @@ class Prober(Struct, kw_only=True):
             return False
         if self.is_relaxed:  # the long wait for a probe is no sign of a failure
             silent_for = min(silent_for, now - check.probing_since)
+        elif self._is_small_site:  # nor is a skipped probe
+            silent_for = min(silent_for, now - check.probing_since + PROBED_WITHIN)
         extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_OVERLOAD_POINT
         is_silent = failure_detector.is_dead(check, silent_for, now, extra)
         return is_silent and failure_detector.has_enough_missed_probes(check, self._paths(target))
@@ -374,15 +369,16 @@ class Prober(Struct, kw_only=True):
                 break
         return picked
 
-    def _should_probe_first(self, peer: Neighbour, now: float) -> bool:
-        """Return whether to wait for a peer's probe, because ours would cross it.
+    def _can_skip(self, peer: Neighbour, now: float) -> bool:
+        """Return whether to leave a peer's probe to the member that has begun this round.
 
-        At a small site, one probe triggers all members at once, and each would probe all others.
-        One exchange shows both ends that the other is alive, so the lower device ID begins it.
+        At a small site, that member probes all others. If one does not reply, it asks this device
+        to forward a probe, so `join_failure_check` begins as early as after a probe of our own.
         """
         if not self._is_small_site or peer.indirect_route is not None:
             return False
-        return peer.device < self.transport.me and now - peer.answered_at < RTT_SAMPLE_INTERVAL
+        was_in_last_round = now - peer.heard_at < 1.5 * self.interval
+        return was_in_last_round and now - peer.answered_at < RTT_SAMPLE_INTERVAL
 
     def _is_due(self, target: Neighbour, now: float) -> bool:
         if not target.is_reachable or target.failure_check is not None:

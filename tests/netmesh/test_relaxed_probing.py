@@ -29,8 +29,8 @@ def sent_bytes(net: Net) -> int:
     return net.sent.total()
 
 
-def test_a_small_site_sends_less_than_half_as_much():
-    assert sent_bytes(relaxed_site()) < sent_bytes(relaxed_site(fast=3)) / 2
+def test_a_small_site_sends_a_third_less():
+    assert sent_bytes(relaxed_site()) < sent_bytes(relaxed_site(fast=3)) * 2 / 3
 
 
 @pytest.mark.parametrize(("count", "fast"), [(2, 0), (3, 0), (3, 1), (3, 2), (6, 0)])
