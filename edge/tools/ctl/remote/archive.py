@@ -4,12 +4,14 @@ An archive from a container is untrusted: it is extracted below one path, never 
 a symlink, and each file is renamed into place only when it is complete.
 """
 
+import io
 import os
 import posixpath
 import tarfile
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from tarfile import PAX_FORMAT, TarInfo
@@ -18,6 +20,7 @@ from typing import IO, Protocol, cast
 from edge.errors import ConfigError, WireError
 from edge.remote.channel import CHUNK_BYTES_MAX
 from edge.tools.ctl.remote.file_batch import FileBatch
+from edge.tools.ctl.remote.tar_headers import FastTarInfo
 from edge.util import xattrs
 
 BLOCK_SIZE = CHUNK_BYTES_MAX
@@ -38,28 +41,50 @@ class ByteStream(Protocol):
 
 
 class StreamFile:
-    """Wraps a byte stream in the file interface (``read`` and ``write``) that `tarfile` needs."""
+    """Wraps a byte stream in the file interface that `tarfile` needs. It seeks only forwards.
+
+    This replaces the stream modes of `tarfile`, which copy their whole buffer for each header.
+    """
 
     def __init__(self, stream: ByteStream) -> None:
-        """Start with an empty buffer."""
         self._stream = stream
-        self._buffer = b""
+        self._buffer = io.BytesIO()
+        self._position = 0
+
+    def tell(self) -> int:
+        return self._position
 
     def write(self, content: bytes) -> int:
-        """Send bytes and return their count."""
-        self._stream.send(bytes(content))
+        """Send bytes in whole blocks, and keep the rest for `flush`."""
+        self._position += self._buffer.write(content)
+        while self._buffer.tell() >= BLOCK_SIZE:
+            pending = self._buffer.getvalue()
+            self._stream.send(pending[:BLOCK_SIZE])
+            self._buffer = io.BytesIO()
+            self._buffer.write(pending[BLOCK_SIZE:])
         return len(content)
+
+    def flush(self) -> None:
+        if self._buffer.tell():
+            self._stream.send(self._buffer.getvalue())
+            self._buffer = io.BytesIO()
 
     def read(self, size: int) -> bytes:
         """Return ``size`` bytes, or fewer at the end of the stream."""
-        parts = [self._buffer]
-        length = len(self._buffer)
-        while length < size and (piece := self._stream.take()) is not None:
-            parts.append(piece)
-            length += len(piece)
-        content = b"".join(parts)
-        self._buffer = content[size:]
-        return content[:size]
+        parts = [self._buffer.read(max(size, 0))]
+        length = len(parts[0])
+        while length < size and (chunk := self._stream.take()) is not None:
+            self._buffer = io.BytesIO(chunk)
+            parts.append(self._buffer.read(size - length))
+            length += len(parts[-1])
+        self._position += length
+        return b"".join(parts)
+
+    def seek(self, position: int) -> None:
+        if position < self._position:
+            raise tarfile.StreamError("an entry begins before the end of the previous one")
+        while self._position < position and self.read(min(position - self._position, BLOCK_SIZE)):
+            pass
 
 
 class _ForwardingStream:
@@ -128,21 +153,26 @@ def pack(
 def _open_upload(stream: ByteStream) -> Iterator[tarfile.TarFile]:
     """Yield an archive that is sent without padding, at which Podman sometimes fails."""
     file = cast("IO[bytes]", StreamFile(stream))
-    with tarfile.open(fileobj=file, mode="w|", format=PAX_FORMAT, bufsize=BLOCK_SIZE) as archive:
-        yield archive
-        archive.offset = -len(END_MARKER)  # closing pads the offset after the marker to a record
+    yield tarfile.TarFile(
+        fileobj=file, mode="w", format=PAX_FORMAT, tarinfo=FastTarInfo, copybufsize=BLOCK_SIZE
+    )
+    file.write(END_MARKER)  # closing the archive would add the padding
+    file.flush()
+
+
+def _open_download(stream: ByteStream) -> tarfile.TarFile:
+    """Return an archive that can be read once, in order, and keeps no list of its entries."""
+    file = cast("IO[bytes]", StreamFile(stream))
+    return tarfile.TarFile(fileobj=file, tarinfo=FastTarInfo, stream=True)
 
 
 def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
     """Extract the stream to ``target``; yield a message for each skipped entry."""
     try:
-        file = cast("IO[bytes]", StreamFile(stream))
-        with (
-            tarfile.open(fileobj=file, mode="r|", bufsize=BLOCK_SIZE) as archive,
-            FileBatch() as batch,
-        ):
+        with _open_download(stream) as archive, FileBatch() as batch:
+            checked: set[str] = set()
             for member in _rooted_members(archive):
-                yield from _write(archive, member, target, batch)
+                yield from _write(archive, member, target, batch, checked)
     except tarfile.TarError as error:
         raise WireError(f"cannot read the archive from the device: {error}") from error
     except OSError as error:
@@ -191,10 +221,10 @@ def receive(stream: ByteStream, write: Callable[[bytes], object]) -> None:
     """
     problem = "cannot save the volume: the archive from the device is incomplete"
     forwarder = _ForwardingStream(stream, write)
-    file = cast("IO[bytes]", StreamFile(forwarder))
     try:
-        with tarfile.open(fileobj=file, mode="r|", bufsize=BLOCK_SIZE) as archive:
-            archive.getmembers()
+        with _open_download(forwarder) as archive:
+            while archive.next() is not None:
+                pass
             end = archive.offset
     except tarfile.TarError as error:
         raise WireError(f"{problem} ({error})") from error
@@ -210,8 +240,8 @@ def save(stream: ByteStream, target: Path) -> None:
     try:
         if target.exists() and not target.is_file():  # the rename would replace a pipe or device
             raise ConfigError(f"cannot write {target}: it is not a regular file")
-        with FileBatch() as batch, batch.create(target, ARCHIVE_MODE) as file:
-            receive(stream, file.write)
+        with FileBatch() as batch, batch.create(str(target), ARCHIVE_MODE) as write:
+            receive(stream, write)
     except OSError as error:
         raise ConfigError(f"cannot write {target}: {error.strerror or error}") from error
 
@@ -297,44 +327,58 @@ def _filter_member(skipped: list[str], member: TarInfo, *, keeps_owner: bool) ->
 
 
 def _write(
-    archive: tarfile.TarFile, member: TarInfo, target: Path, batch: FileBatch
+    archive: tarfile.TarFile, member: TarInfo, target: Path, batch: FileBatch, checked: set[str]
 ) -> Iterator[str]:
     if member.islnk() or member.issym():
         batch.commit()  # a link may need or replace an earlier file
-    path = _safe_path(target, member.name)
+    path = _safe_path(target, member.name, checked)
     if member.isdir():
         # Keep the mode: a database rejects restored folders that others can read.
-        path.mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
+        Path(path).mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
     elif member.isreg():
-        content = archive.extractfile(member)
-        assert content is not None  # noqa: S101 - a regular file has some
-        batch.copy(content, path, member.mode)
+        batch.copy(_read_content(archive, member), path, member.mode)
     elif member.islnk():
-        source = _safe_path(target, member.linkname)
+        source = Path(_safe_path(target, member.linkname, checked))
         if source.is_symlink() or not source.is_file():
             yield f"{member.name}: it is a hard link to something outside the copy"
             return
         with os.fdopen(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb") as content:
-            batch.copy(content, path, member.mode)
-    elif member.issym() and _stays_inside(member.linkname, path.relative_to(target)):
-        path.unlink(missing_ok=True)
-        path.symlink_to(member.linkname)
+            batch.copy(iter(partial(content.read, BLOCK_SIZE), b""), path, member.mode)
+    elif member.issym() and _stays_inside(member.linkname, Path(path).relative_to(target)):
+        Path(path).unlink(missing_ok=True)
+        Path(path).symlink_to(member.linkname)
+        checked.clear()
     else:
         what = "it is a symlink that may point outside the copy"
         yield f"{member.name}: {what if member.issym() else 'not a regular file'}"
 
 
-def _safe_path(target: Path, name: str) -> Path:
-    """Return the local path of an entry; raise if it escapes or crosses a symlink."""
+def _read_content(archive: tarfile.TarFile, member: TarInfo) -> Iterator[bytes]:
+    """Yield the content of the regular file whose header was read last."""
+    file = archive.extractfile(member) if member.issparse() else archive.fileobj
+    assert file is not None  # noqa: S101 - a regular file has content
+    for offset in range(0, member.size, BLOCK_SIZE):
+        size = min(member.size - offset, BLOCK_SIZE)
+        if len(block := file.read(size)) < size:
+            raise tarfile.ReadError("unexpected end of data")
+        yield block
+
+
+def _safe_path(target: Path, name: str, checked: set[str]) -> str:
+    """Return the local path of an entry; raise if it escapes or crosses a symlink.
+
+    ``checked`` caches the paths that are not symlinks, so a new symlink must clear it.
+    """
     first, *rest = posixpath.normpath(name.strip("/")).split("/")
     if ".." in {first, *rest}:
         raise WireError(f"cannot write {name!r}: it is outside the target folder")
     path = str(target)
     for step in rest:
-        if os.path.islink(path):  # noqa: PTH114 - `Path` is slow, and this runs for each file
+        if path not in checked and Path(path).is_symlink():
             raise WireError(f"cannot write {name!r}: its path contains a symlink")
+        checked.add(path)
         path += f"/{step}"
-    return Path(path)
+    return path
 
 
 def _stays_inside(destination: str, link: Path) -> bool:

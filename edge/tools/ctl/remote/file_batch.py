@@ -1,12 +1,12 @@
 """Writes downloaded files under temporary names, and renames them once they are on disk."""
 
 import os
-import shutil
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
-from typing import IO, Self
+from typing import Self
 
 from edge.util import syscalls
 from edge.util.units import MIB
@@ -22,7 +22,7 @@ class FileBatch:
     """Files that share one flush of the disk. If its block fails, the last files never appear."""
 
     def __init__(self) -> None:
-        self._files: list[tuple[int, str, Path]] = []
+        self._files: list[tuple[int, str, str]] = []
         """The descriptor, temporary name and target of each file."""
         self._size = 0
         # Each file stays open until it is synced, and macOS allows a process only 256.
@@ -42,23 +42,22 @@ class FileBatch:
             self._close_files()
 
     @contextmanager
-    def create(self, path: Path, mode: int) -> Iterator[IO[bytes]]:
-        """Yield a file that appears at ``path`` with the next `commit`."""
-        # `tempfile` and `Path.parent` are slow, and this runs for each file.
-        folder, separator, _ = str(path).rpartition("/")
+    def create(self, path: str, mode: int) -> Iterator[Callable[[bytes], None]]:
+        """Yield the write function of a file that appears at ``path`` with the next `commit`."""
+        # `tempfile`, `Path` and file objects are slow, and this runs for each file.
+        folder, separator, _ = path.rpartition("/")
         name = f"{folder}{separator}.tutti-cp-{os.urandom(8).hex()}"
         descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, TEMPORARY_MODE)
         self._files.append((descriptor, name, path))
-        with os.fdopen(descriptor, "wb", closefd=False) as file:
-            yield file
-            self._size += file.tell()
+        yield partial(self._write, descriptor)
         os.fchmod(descriptor, mode & 0o777)
         if len(self._files) >= self._files_max or self._size >= BYTES_MAX:
             self.commit()
 
-    def copy(self, content: IO[bytes], path: Path, mode: int) -> None:
-        with self.create(path, mode) as file:
-            shutil.copyfileobj(content, file)
+    def copy(self, blocks: Iterable[bytes], path: str, mode: int) -> None:
+        with self.create(path, mode) as write:
+            for block in blocks:
+                write(block)
 
     def commit(self) -> None:
         """Sync the files, and then rename them."""
@@ -72,6 +71,11 @@ class FileBatch:
         for _, name, path in self._files:
             os.replace(name, path)  # noqa: PTH105 - `Path` is slow, and this runs for each file
         self._close_files()
+
+    def _write(self, descriptor: int, content: bytes) -> None:
+        self._size += len(content)
+        while content:
+            content = content[os.write(descriptor, content) :]
 
     def _close_files(self) -> None:
         self._size = 0

@@ -3,6 +3,7 @@
 import io
 import os
 import resource
+import subprocess
 import tarfile
 from collections import deque
 from pathlib import Path
@@ -274,7 +275,7 @@ def test_files_appear_only_after_they_are_synced(tmp_path, monkeypatch, count):
     def write():
         with file_batch.FileBatch() as batch:
             for number in range(count):
-                batch.copy(io.BytesIO(b"x"), tmp_path / str(number), 0o600)
+                batch.copy([b"x"], f"{tmp_path}/{number}", 0o600)
 
     with monkeypatch.context() as patch:
         patch.setattr(os, "fsync", fail)
@@ -295,3 +296,43 @@ def test_many_files_are_unpacked_with_few_descriptors(tmp_path):
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
     assert len(list(tmp_path.iterdir())) == len(files)
+
+
+def test_never_writes_through_a_symlink_at_a_path_that_was_checked_before(tmp_path):
+    stream = packed(
+        ("a", tarfile.DIRTYPE, ""),
+        ("a/s/skipped", tarfile.FIFOTYPE, ""),
+        ("a/s", tarfile.SYMTYPE, "."),
+        ("a/s/file", tarfile.REGTYPE, ""),
+    )
+    with pytest.raises(WireError, match="contains a symlink"):
+        unpack(stream, tmp_path / "a")
+
+
+@pytest.mark.parametrize("tar_format", ["gnu", "posix"])
+def test_sparse_files_and_long_names_of_gnu_tar_are_unpacked(tmp_path, tar_format):
+    (source := tmp_path / "a").mkdir()
+    (source / ("long" * 40)).write_bytes(b"long")
+    with (source / "sparse").open("wb") as file:
+        for offset in (100_000, 900_000):
+            file.seek(offset)
+            file.write(os.urandom(5000))
+    (source / "z").write_bytes(b"last")
+    command = ("tar", "c", "--sparse", "--sort=name", f"--format={tar_format}", "a")
+    assert unpack(chunked(subprocess.check_output(command, cwd=tmp_path)), tmp_path / "b") == []
+    subprocess.run(("diff", "-r", "a", "b"), cwd=tmp_path, check=True)
+
+
+def test_an_upload_ends_with_the_end_marker_and_no_padding(tmp_path):
+    (tmp_path / "a").write_bytes(b"x" * tarfile.BLOCKSIZE)
+    archive.pack(tmp_path / "a", "a", stream := LoopbackStream())
+    sent = b"".join(stream.waiting)
+    assert sent[tarfile.BLOCKSIZE :] == b"x" * tarfile.BLOCKSIZE + archive.END_MARKER
+
+
+def test_short_writes_lose_nothing(tmp_path, monkeypatch):
+    write = os.write
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "write", lambda descriptor, content: write(descriptor, content[:1]))
+        unpack(packed(("a", tarfile.REGTYPE, "")), tmp_path / "a")
+    assert (tmp_path / "a").read_text() == "new"
