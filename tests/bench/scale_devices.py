@@ -31,10 +31,12 @@ from edge.documents import (
     schemas,
 )
 from edge.errors import Unreachable
-from edge.model import Held, Neighbour, ReplicaStatus, SystemInfo, Workload
+from edge.model import Held, Neighbour, ReplicaStatus, SystemInfo, Workload, conditions
+from edge.model.status import Condition
 from edge.mqtt import compression
 from edge.mqtt.connection import LastWill, MqttSettings
-from edge.names import FleetName, NodeName
+from edge.names import FleetName, NodeName, SiteName
+from edge.placement import NodeView, revision_changes
 from edge.sealing import OpeningKey, SigningKey
 from edge.telemetry import messages
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
@@ -176,7 +178,7 @@ class Device:
         if isinstance(document, Deployment):
             self._revisions[document.name, document.version] = document
         if isinstance(document, Assignment):
-            self._replicas = _running(document)
+            self._replicas = tuple(map(self._mark_unchanged, _running(document)))
             self._tally.update({f"version {e.version}" for e in document.replicas})
         if isinstance(document, Plan):
             self.neighbours = tuple(
@@ -185,6 +187,16 @@ class Device:
                 if e.device != self._id
             )
         return True
+
+    def _mark_unchanged(self, status: ReplicaStatus) -> ReplicaStatus:
+        """Without this condition, the hub would make each unchanged job a canary in turn."""
+        new = self._revisions.get((status.deployment, status.version))
+        old = new and self._revisions.get((new.name, new.fallback))
+        view = NodeView(name=self._name, site=SiteName(self.site))
+        if not (old and revision_changes.is_unchanged(old, new, status.workload, view)):
+            return status
+        condition = Condition(kind=conditions.UNCHANGED, code=conditions.UNCHANGED_REPLICA)
+        return msgspec.structs.replace(status, conditions=(condition,))
 
     def _report(self) -> None:
         self._is_due = False
