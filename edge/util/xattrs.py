@@ -38,8 +38,9 @@ def read(target: int | bytes, *, follow: bool = False) -> Xattrs:
         return ()
     follow = follow or isinstance(target, int)
     try:
-        listed = sorted(map(os.fsencode, os.listxattr(target, follow_symlinks=follow)))
-        names = (each for each in listed if not each.startswith(HOST_PREFIXES))
+        if not (listed := os.listxattr(target, follow_symlinks=follow)):
+            return ()
+        names = (e for e in sorted(map(os.fsencode, listed)) if not e.startswith(HOST_PREFIXES))
         return tuple((each, os.getxattr(target, each, follow_symlinks=follow)) for each in names)
     except OSError as error:
         if error.errno == errno.ENODATA:  # one was removed meanwhile
@@ -53,6 +54,8 @@ def write(target: int | bytes, wanted: Xattrs) -> bool:
     """Replace an entry's unprivileged attributes; return False if the file system refuses one."""
     follow = isinstance(target, int)
     present = read(target)
+    if present == wanted:
+        return True
     for name, _ in (each for each in present if each not in wanted and is_unprivileged(each[0])):
         os.removexattr(target, name, follow_symlinks=follow)
     is_complete = True

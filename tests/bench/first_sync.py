@@ -21,6 +21,7 @@ from tests.support.replication import pair_in, tree
 IMAGE_BYTES = 1_000_000
 SETTLE = 1.5
 """Seconds after which the engine no longer reads a new file twice."""
+SMALL_FILE_ROUNDS = 3
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -33,8 +34,8 @@ def run_benchmark(args: argparse.Namespace) -> Report:
 
 
 def measure_engine(command: Sequence[str], args: argparse.Namespace) -> Report:
-    small = _compare(f"{args.files} small files", command, args.files, 0)
-    large = _compare(f"{args.images} MB of images", command, 0, args.images)
+    small = _compare(f"{args.files} small files", command, args.files, 0, SMALL_FILE_ROUNDS)
+    large = _compare(f"{args.images} MB of images", command, 0, args.images, 1)
     targets = (
         measure.ratio(f"{small[0].what} / rsync", *small, 3.0),
         measure.ratio(f"{large[0].what} / rsync", *large, 7.0),
@@ -43,12 +44,24 @@ def measure_engine(command: Sequence[str], args: argparse.Namespace) -> Report:
 
 
 def _compare(
-    name: str, command: Sequence[str], files: int, images: int
+    name: str, command: Sequence[str], files: int, images: int, rounds: int
 ) -> tuple[Measurement, Measurement]:
-    with (
-        tempfile.TemporaryDirectory(dir="/var/tmp") as folder,
-        pair_in(Path(folder), command) as pair,
-    ):
+    # Nothing is deleted between rounds: ext4 may be slower to create files after a deletion.
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+        samples = [_run_round(Path(folder, str(n)), command, files, images) for n in range(rounds)]
+    ours, theirs = zip(*samples, strict=True)
+    what = f"{name}: CPU time"
+    return (
+        Measurement(what=what, who="tutti", unit="s", values=ours),
+        Measurement(what=what, who="rsync", unit="s", values=theirs),
+    )
+
+
+def _run_round(
+    folder: Path, command: Sequence[str], files: int, images: int
+) -> tuple[float, float]:
+    """Return the CPU seconds of both engines, and those of rsync."""
+    with pair_in(folder, command) as pair:
         transfers.write_small_files(pair.volume, files)
         for number in range(images):
             (pair.volume / f"{number}.jpg").write_bytes(os.urandom(IMAGE_BYTES))
@@ -67,8 +80,4 @@ def _compare(
         theirs = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
         if tree(pair.receiver.copy) != tree(pair.volume):
             raise BenchFailed("the copy differs from the original")
-    what = f"{name}: CPU time"
-    return (
-        Measurement(what=what, who="tutti", unit="s", values=(ours,)),
-        Measurement(what=what, who="rsync", unit="s", values=(theirs,)),
-    )
+    return ours, theirs

@@ -57,23 +57,25 @@ class Applier:
 
     def apply(self, batch: Iterable[Operation]) -> None:
         """Apply operations that have passed `check_operation`."""
+        path = None
         for operation in batch:
-            folder, _, name = operation.path.rpartition(b"/")
-            parent = self._open_parent(folder)
-            if len(self._touched) <= MAX_SINGLE_SYNCS:
-                self._touched |= {folder, operation.path}
-            if self._file and self._file[0] != operation.path:
+            if operation.path != path:
                 self._close_file()
+                path = operation.path
+                folder, _, name = path.rpartition(b"/")
+                parent = self._open_parent(folder)
+                if len(self._touched) <= MAX_SINGLE_SYNCS:
+                    self._touched |= {folder, path}
             match operation:
-                case Put(shape=Shape(kind="file", size=size)):
-                    os.ftruncate(self._open_file(operation.path), size)
+                case Put() if operation.shape.kind == "file":
+                    os.ftruncate(self._open_file(path), operation.shape.size)
                 case Put():
                     self._close_file()
                     _put(parent, name, operation.shape)
-                case Write(offset=offset, data=data):
-                    write_at(self._open_file(operation.path), data, offset)
-                case SetAttributes(attributes=attributes) if self._file:
-                    _set_file_attributes(self._file[1], attributes, self._file_mode_mask)
+                case Write():
+                    write_at(self._open_file(path), operation.data, operation.offset)
+                case SetAttributes() if self._file:
+                    _set_file_attributes(self._file[1], operation.attributes, self._file_mode_mask)
                     self._close_file()
                 case SetAttributes():
                     _set_attributes(parent, name, operation.attributes, self._file_mode_mask)
@@ -128,7 +130,12 @@ class Applier:
         self._close_file()
         folder, _, name = path.rpartition(b"/")
         parent = self._open_parent(folder)
-        _remove_unless(parent, name, "file")
+        try:
+            self._file = (path, os.open(name, FILE_FLAGS | os.O_EXCL, 0o600, dir_fd=parent))
+        except FileExistsError:
+            _remove_unless(parent, name, "file")
+        else:
+            return self._file[1]
         descriptor = os.open(name, FILE_FLAGS, 0o600, dir_fd=parent)
         self._file = (path, descriptor)
         if (mode := stat.S_IMODE(os.fstat(descriptor).st_mode)) & SET_ID_BITS:

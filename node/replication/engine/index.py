@@ -9,7 +9,6 @@ import shutil
 import sqlite3
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 import msgspec
 
@@ -27,6 +26,8 @@ from node.replication.engine.operations import (
 
 MIN_FREE_BYTES = 128 * MIB
 """With less free disk space the index stays in memory, so that a full device can be drained."""
+PENDING_ROWS_MAX = 128
+"""Rows are inserted this many at a time, which is several times as fast as one by one."""
 PRAGMAS = """
 PRAGMA journal_mode = OFF;
 PRAGMA synchronous = OFF;
@@ -43,7 +44,7 @@ CREATE TABLE chunks (
 """
 
 
-class IndexEntry(NamedTuple):
+class IndexEntry(msgspec.Struct, frozen=True):
     """A folder entry as the copy has it; shape and attributes are encoded."""
 
     shape: bytes
@@ -56,10 +57,26 @@ class CopyIndex:
     """The entries and block digests of one copy. Methods raise `sqlite3.Error`."""
 
     def __init__(self, folder: Path) -> None:
-        self._db = open_scratch_database(folder, SCHEMA)
+        self._connection = open_scratch_database(folder, SCHEMA)
+        self._pending_entries: list[tuple[bytes, bytes, bytes, bytes, str]] = []
+        self._pending_chunks: list[tuple[bytes, int, int | None, bytes]] = []
 
     def close(self) -> None:
-        self._db.close()
+        self._connection.close()
+
+    @property
+    def _db(self) -> sqlite3.Connection:
+        """Return the database, with all rows inserted."""
+        self._insert_pending()
+        return self._connection
+
+    def _insert_pending(self) -> None:
+        if entries := self._pending_entries:
+            self._connection.executemany("REPLACE INTO entries VALUES (?, ?, ?, ?, ?)", entries)
+            entries.clear()
+        if chunks := self._pending_chunks:
+            self._connection.executemany("REPLACE INTO chunks VALUES (?, ?, ?, ?)", chunks)
+            chunks.clear()
 
     def stamps(self, folder: bytes) -> dict[bytes, str]:
         """Return the stamps of a folder's entries by name. Unchanged entries need nothing else."""
@@ -95,7 +112,9 @@ class CopyIndex:
 
     def set_entry(self, path: bytes, entry: IndexEntry) -> None:
         folder, _, name = path.rpartition(b"/")
-        self._db.execute("REPLACE INTO entries VALUES (?, ?, ?, ?, ?)", (folder, name, *entry))
+        self._pending_entries.append((folder, name, entry.shape, entry.attributes, entry.stamp))
+        if len(self._pending_entries) >= PENDING_ROWS_MAX:
+            self._insert_pending()
 
     def delete(self, path: bytes) -> None:
         """Forget an entry and everything below it."""
@@ -115,8 +134,9 @@ class CopyIndex:
     def set_digests(
         self, path: bytes, chunk: int, digests: bytes, quick_hash: int | None = None
     ) -> None:
-        row = (path, chunk, quick_hash, digests)
-        self._db.execute("REPLACE INTO chunks VALUES (?, ?, ?, ?)", row)
+        self._pending_chunks.append((path, chunk, quick_hash, digests))
+        if len(self._pending_chunks) >= PENDING_ROWS_MAX:
+            self._insert_pending()
 
     def has_quick_hash(self, path: bytes, chunk: int, quick_hash: int | None) -> bool:
         """Return whether a chunk's digests are from data with this `operations.quick_hash`."""

@@ -5,6 +5,7 @@ power cut. Paths are bytes, begin with a volume's name, and never lead through a
 """
 
 import hashlib
+import re
 import sys
 import zlib
 from collections.abc import Collection, Sequence
@@ -42,7 +43,7 @@ Offset = Annotated[int, Meta(ge=0, lt=1 << 60)]
 OwnerId = Annotated[int, Meta(ge=0, lt=(1 << 32) - 1)]
 
 
-class Shape(Struct, frozen=True, array_like=True):
+class Shape(Struct, frozen=True, array_like=True, gc=False):
     """A folder entry's type, with a file's size or a link's target."""
 
     kind: Kind
@@ -50,7 +51,7 @@ class Shape(Struct, frozen=True, array_like=True):
     target: Annotated[bytes, Meta(max_length=4095)] = b""
 
 
-class Attributes(Struct, frozen=True, array_like=True):
+class Attributes(Struct, frozen=True, array_like=True, gc=False):
     """A folder entry's owner, permissions and modification time."""
 
     uid: OwnerId
@@ -66,7 +67,7 @@ class Attributes(Struct, frozen=True, array_like=True):
         return self.uid, self.gid, self.mode, self.mtime_ns
 
 
-class _Operation(Struct, frozen=True, array_like=True):
+class _Operation(Struct, frozen=True, array_like=True, gc=False):
     path: bytes
 
 
@@ -115,16 +116,18 @@ ListingItem = Put | SetAttributes | Digests
 OPERATIONS_DECODER = msgspec.msgpack.Decoder(list[Operation])
 LISTING_DECODER = msgspec.msgpack.Decoder(list[ListingItem])
 _ZERO_HASH = hashlib.sha256(ZERO_BLOCK).digest()
+_NAME = rb"(?!\.\.?(?:/|\Z))[^/\0]{1,%d}+" % NAME_MAX_BYTES
+_VALID_PATH = re.compile(rb"%b(?:/%b){0,%d}+" % (_NAME, _NAME, MAX_DEPTH - 1))
+"""At most `MAX_DEPTH` names, none of which is empty, too long, ``.`` or ``..``."""
 
 
 def block_digests(data: bytes) -> bytes:
     """Return the digests of a chunk's blocks; the last block is padded with zeros."""
-    view = memoryview(data + ZERO_BLOCK[: -len(data) % BLOCK_BYTES])
-    sha256 = hashlib.sha256
-    hashes = (
-        sha256(view[at : at + BLOCK_BYTES]).digest() for at in range(0, len(view), BLOCK_BYTES)
-    )
-    return b"".join(ZERO_DIGEST if each == _ZERO_HASH else each[:DIGEST_BYTES] for each in hashes)
+    digests = b""
+    for at in range(0, len(data), BLOCK_BYTES):
+        digest = hashlib.sha256(data[at : at + BLOCK_BYTES].ljust(BLOCK_BYTES, b"\0")).digest()
+        digests += ZERO_DIGEST if digest == _ZERO_HASH else digest[:DIGEST_BYTES]
+    return digests
 
 
 def quick_hash(data: bytes) -> int:
@@ -140,8 +143,10 @@ def quick_hash(data: bytes) -> int:
 
 def changed_ranges(old: bytes, new: bytes) -> list[tuple[int, int]]:
     """Return the byte ranges of a chunk whose digests differ. Missing old blocks are zeros."""
+    if not old and new and ZERO_DIGEST not in new:
+        return [(0, len(new) // DIGEST_BYTES * BLOCK_BYTES)]
     old = old.ljust(len(new), b"\0")
-    ranges = list[tuple[int, int]]()
+    ranges: list[tuple[int, int]] = []
     for at in range(0, len(new), DIGEST_BYTES):
         if old[at : at + DIGEST_BYTES] != new[at : at + DIGEST_BYTES]:
             start = at // DIGEST_BYTES * BLOCK_BYTES
@@ -152,12 +157,16 @@ def changed_ranges(old: bytes, new: bytes) -> list[tuple[int, int]]:
 
 def encoded_size(item: Operation | ListingItem | Cut) -> int:
     """Return an upper bound for the size of an encoded item."""
-    match item:
-        case Write(data=content) | Digests(digests=content) | Put(shape=Shape(target=content)):
-            return 64 + len(item.path) + len(content)
-        case SetAttributes(attributes=Attributes(extended=extended)) if extended:
-            return 64 + len(item.path) + xattrs_size(extended)
-    return 64 + len(item.path)
+    size = 64 + len(item.path)
+    if type(item) is Write:  # several times as fast as a `match` on classes
+        size += len(item.data)
+    elif type(item) is Put:
+        size += len(item.shape.target)
+    elif type(item) is Digests:
+        size += len(item.digests)
+    elif type(item) is SetAttributes and item.attributes.extended:
+        size += xattrs_size(item.attributes.extended)
+    return size
 
 
 def xattrs_size(extended: xattrs.Xattrs) -> int:
@@ -182,17 +191,15 @@ def decode_batch[ItemT](data: bytes, decoder: msgspec.msgpack.Decoder[list[ItemT
 
 def check_operation(operation: Operation, volumes: Collection[bytes]) -> None:
     """Raise `WireError` unless an operation stays inside these volumes."""
-    names = operation.path.split(b"/")
-    is_valid = len(names) <= MAX_DEPTH and not any(
-        name in {b"", b".", b".."} or b"\0" in name or len(name) > NAME_MAX_BYTES for name in names
-    )
+    volume, _, inner_path = operation.path.partition(b"/")
+    is_valid = _VALID_PATH.fullmatch(operation.path) is not None
     if isinstance(operation, Put):
         shape = operation.shape
-        is_valid &= len(names) > 1 or shape.kind == "folder"
+        is_valid &= bool(inner_path) or shape.kind == "folder"
         is_valid &= shape.kind != "link" or (bool(shape.target) and b"\0" not in shape.target)
     elif isinstance(operation, Write):
-        is_valid &= len(names) > 1
-    elif isinstance(operation, SetAttributes):
+        is_valid &= bool(inner_path)
+    elif isinstance(operation, SetAttributes) and operation.attributes.extended:
         is_valid &= xattrs_size(operation.attributes.extended) <= XATTRS_MAX_BYTES
-    if not is_valid or not (names[0] in volumes or isinstance(operation, Delete)):
+    if not is_valid or not (volume in volumes or isinstance(operation, Delete)):
         raise WireError(f"cannot apply a change to {operation.path[:200]!r}: invalid path")

@@ -3,6 +3,7 @@
 import errno
 import os
 import stat
+import sys
 import zlib
 from collections.abc import Collection, Generator, Iterator
 from contextlib import contextmanager
@@ -75,15 +76,21 @@ def list_folder(
     descriptor: int, path: bytes, only: Collection[bytes] | None = None
 ) -> Iterator[tuple[bytes, os.stat_result]]:
     """Yield the name and status of each entry; raise `StoreError` if it is nested too deeply."""
-    names = os.listdir(descriptor) if only is None else only
+    names = _list_names(descriptor) if only is None else only
     if names and path.count(b"/") + 2 > MAX_DEPTH:
         raise StoreError(f"{display(path)} is nested more than {MAX_DEPTH} folders deep")
-    for name in map(os.fsencode, names):
+    for name in names:
         try:
             status = os.lstat(name, dir_fd=descriptor)
         except FileNotFoundError:
             continue
         yield name, status
+
+
+def _list_names(descriptor: int) -> Collection[bytes]:
+    """Return each name in a folder once. The kernel may repeat one that is replaced meanwhile."""
+    encoding = sys.getfilesystemencoding()
+    return {name.encode(encoding, "surrogateescape"): None for name in os.listdir(descriptor)}
 
 
 def shape_of(status: os.stat_result, target: bytes) -> Shape:

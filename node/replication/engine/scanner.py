@@ -37,6 +37,8 @@ CLOCK_REALTIME_COARSE = 5
 SETTLE_POLL_NS = 20_000_000
 FILE_SYNCS_MAX = 256
 """A pass that reads more files syncs their file system once, instead of flushing it for each."""
+SMALL_FILE_BYTES = CHUNK_BYTES // 16
+"""A new file up to this size is read without looking for holes."""
 
 
 class Settler:
@@ -140,7 +142,7 @@ class ScanPass:
                 raise StoreError(f"{folder} is not a folder")
             path = name.encode()
             known.pop(path, None)
-            yield from self._entry(None, os.fsencode(folder), path, status)
+            yield from self._entry(None, os.fsencode(folder), path, status, self._index.entry(path))
         yield from self._delete(known)
 
     def _folder(self, descriptor: int, path: bytes) -> Iterator[Operation]:
@@ -149,13 +151,16 @@ class ScanPass:
         for name, status in reading.list_folder(descriptor, path):
             if self._exclude and path_patterns.is_excluded(path + b"/" + name, self._exclude):
                 continue
-            is_unchanged = known.get(name) == _stamp(status) and status.st_dev not in self._tmpfs
+            stamp = known.get(name)
+            is_unchanged = stamp and stamp == _stamp(status) and status.st_dev not in self._tmpfs
             if is_unchanged and not stat.S_ISDIR(status.st_mode):
                 del known[name]
             elif stat.S_IFMT(status.st_mode) in reading.KINDS:
                 known.pop(name, None)
                 self.recurring_time += time.monotonic() - resumed_at
-                yield from self._entry(descriptor, name, path + b"/" + name, status)
+                child = path + b"/" + name
+                old = None if stamp is None else self._index.entry(child)
+                yield from self._entry(descriptor, name, child, status, old)
                 resumed_at = time.monotonic()
             elif not stat.S_ISSOCK(status.st_mode):  # a socket is useless without its process
                 self.omitted["device files"] = reading.display(path + b"/" + name)
@@ -168,10 +173,14 @@ class ScanPass:
             yield Delete(path)
 
     def _entry(
-        self, parent: int | None, name: bytes, path: bytes, listed: os.stat_result
+        self,
+        parent: int | None,
+        name: bytes,
+        path: bytes,
+        listed: os.stat_result,
+        old: IndexEntry | None,
     ) -> Iterator[Operation]:
         self._check()
-        old = self._index.entry(path)
         with reading.open_entry(parent, name, listed) as opened:
             if opened is None:
                 if old:
@@ -182,14 +191,20 @@ class ScanPass:
                 status = self._settler.wait(descriptor, self._unsettled_bytes)
             is_settled = self._frozen_at is None and _is_old(status)
             shape = reading.shape_of(status, target)
-            is_changed = False
             if is_settled and shape.size:
                 self._cleaner.clean(descriptor, status)
-            for operation in self._contents(descriptor, path, shape, old, is_settled=is_settled):
-                is_changed |= path in {operation.path, operation.path.rpartition(b"/")[0]}
-                yield operation
+            is_changed = False
+            changes = self._contents(descriptor, path, shape, old, is_settled=is_settled)
+            if old is None:
+                yield from changes
+            else:
+                for operation in changes:
+                    is_changed |= path in {operation.path, operation.path.rpartition(b"/")[0]}
+                    yield operation
             attributes = self._attributes(descriptor, path, status)
-            self._require_unchanged(path, status if descriptor < 0 else os.fstat(descriptor))
+            if self._frozen_at is not None:
+                current = status if descriptor < 0 else os.fstat(descriptor)
+                _require_unchanged(path, current, self._frozen_at)
         stamp = _stamp(status) if is_settled and shape.kind != "folder" else ""
         new = IndexEntry(copy_index.encode(shape), copy_index.encode(attributes), stamp)
         if is_changed or old is None or old.attributes != new.attributes:
@@ -229,6 +244,12 @@ class ScanPass:
             yield Put(path, shape)
         if shape.kind == "folder":
             yield from self._folder(descriptor, path)
+        elif old is None and is_settled and 0 < shape.size <= SMALL_FILE_BYTES:
+            data = reading.read_chunk(descriptor, 0, shape.size)
+            self.read_bytes += len(data)
+            digests = operations.block_digests(data)
+            self._index.set_digests(path, 0, digests)
+            yield from self._writes(path, 0, data, b"", digests)
         elif shape.size:
             yield from self._blocks(descriptor, path, shape.size, is_settled=is_settled)
 
@@ -262,13 +283,20 @@ class ScanPass:
         if old != new or (hashes and not self._index.has_quick_hash(path, chunk, quick_hash)):
             self._index.set_digests(path, chunk, new, quick_hash)
         if old != new:
-            for start, end in operations.changed_ranges(old, new):
-                self.changed_bytes += end - start
-                yield Write(path, chunk * CHUNK_BYTES + start, data[start:end])
+            yield from self._writes(path, chunk, data, old, new)
 
-    def _require_unchanged(self, path: bytes, status: os.stat_result) -> None:
-        if self._frozen_at is not None and self._frozen_at < status.st_ctime_ns <= time.time_ns():
-            raise TemporaryError(f"another process wrote to {reading.display(path)} meanwhile")
+    def _writes(self, path: bytes, chunk: int, data: bytes, old: bytes, new: bytes) -> list[Write]:
+        """Return the parts of a chunk whose ``old`` and ``new`` digests differ."""
+        writes = []
+        for start, end in operations.changed_ranges(old, new):
+            self.changed_bytes += end - start
+            writes.append(Write(path, chunk * CHUNK_BYTES + start, data[start:end]))
+        return writes
+
+
+def _require_unchanged(path: bytes, status: os.stat_result, frozen_at: int) -> None:
+    if frozen_at < status.st_ctime_ns <= time.time_ns():
+        raise TemporaryError(f"another process wrote to {reading.display(path)} meanwhile")
 
 
 def _wait_for_next_tick() -> int:
