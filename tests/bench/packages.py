@@ -62,6 +62,8 @@ def assemble(arch: Architecture, root: Path) -> None:
         for package in PACKAGES:
             venv = root / package.venv[1:]
             shutil.copytree(_cached_runtime(arch), venv, symlinks=True)
+            if package is EDGECTL_PACKAGE:
+                runtime.unpack_startup_modules(venv)
             shutil.copytree(_cached_libraries(package, arch, wheel), venv / SITE_PACKAGES)
             environment.add_modules_and_launcher(package, wheel, venv, str(venv))
             build.add_system_files(package, root)

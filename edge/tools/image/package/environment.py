@@ -39,6 +39,8 @@ def create(
     """
     home = root / prefix[1:]
     bundled = runtime.install(arch, home)
+    if package is EDGECTL_PACKAGE:
+        runtime.unpack_startup_modules(home)
     requirements, lock = read_requirements(package, source)
     libraries.install(package, arch, requirements, lock, home / SITE_PACKAGES)
     add_modules_and_launcher(package, source, home, prefix)

@@ -4,6 +4,7 @@ It works from any folder, so a release that an upgrade has unpacked runs its own
 uses the system's CA certificates and time zones, and the libraries in `debian.RUNTIME_DEPENDS`.
 """
 
+import io
 import platform
 import shutil
 import tempfile
@@ -31,6 +32,16 @@ UNUSED_EXTENSIONS = (
     *("_lsprof", "_multibytecodec", "_remote_debugging", "_test*", "_tkinter", "_uuid", "_xx*"),
     *("cmath", "pyexpat", "readline", "syslog", "xx*"),
 )
+STARTUP_MODULES = (
+    *("__future__", "_opcode_metadata", "_py_warnings", "_weakrefset", "annotationlib", "ast"),
+    *("base64", "collections", "contextlib", "copy", "copyreg", "dataclasses", "datetime"),
+    *("decimal", "dis", "email", "encodings", "enum", "fnmatch", "functools", "gettext", "hashlib"),
+    *("heapq", "hmac", "http", "importlib", "inspect", "ipaddress", "keyword", "locale", "numbers"),
+    *("opcode", "operator", "pathlib", "queue", "quopri", "random", "re", "reprlib", "signal"),
+    *("socket", "ssl", "string", "stringprep", "textwrap", "threading", "token", "types", "typing"),
+    *("urllib", "uuid", "warnings", "weakref"),
+)
+"""What most `edgectl` commands import. `node.disk.module_copies` expects its modules archived."""
 PYVENV_CFG = "include-system-site-packages = false\n"
 """Keeps Python from importing what a user has installed with ``pip install --user``."""
 TIME_ZONE_SETTING = "\nbuild_time_vars['TZPATH'] = '/usr/share/zoneinfo'\n"
@@ -61,6 +72,21 @@ def install(arch: Architecture, home: Path) -> list[SbomEntry]:
     for package in packages:
         shutil.copytree(package.licence_folder, home / LICENCES_FOLDER / package.pin.name)
     return [_sbom_entry(arch, package) for package in packages]
+
+
+def unpack_startup_modules(home: Path) -> None:
+    """Move `STARTUP_MODULES` from the standard library's archive into files of their own.
+
+    Python decompresses and parses an archived module twice for each import. A daemon starts too
+    rarely to be worth the disk space.
+    """
+    path = home / STDLIB_ARCHIVE
+    with zipfile.ZipFile(io.BytesIO(path.read_bytes())) as old, zipfile.ZipFile(path, "w") as new:
+        for name in old.namelist():
+            if name.removesuffix(".pyc").partition("/")[0] in STARTUP_MODULES:
+                old.extract(name, home / LIBRARY_FOLDER)
+            else:
+                _add_to_archive(new, name, old.read(name))
 
 
 def native_architecture() -> Architecture:
@@ -97,8 +123,12 @@ def _pack_stdlib(stdlib: Path, python: Path, home: Path) -> None:
     with zipfile.ZipFile(home / STDLIB_ARCHIVE, "w") as archive:
         for source in sorted(stdlib.rglob("*.py")):
             bytecode = source.with_suffix(".pyc")
-            member = zipfile.ZipInfo(str(bytecode.relative_to(stdlib)))  # it has a fixed date
-            archive.writestr(member, bytecode.read_bytes(), zipfile.ZIP_DEFLATED, 9)
+            _add_to_archive(archive, str(bytecode.relative_to(stdlib)), bytecode.read_bytes())
+
+
+def _add_to_archive(archive: zipfile.ZipFile, name: str, content: bytes) -> None:
+    member = zipfile.ZipInfo(name)  # it has a fixed date
+    archive.writestr(member, content, zipfile.ZIP_DEFLATED, 9)
 
 
 def _sbom_entry(arch: Architecture, package: conda.InstalledPackage) -> SbomEntry:

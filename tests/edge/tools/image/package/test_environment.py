@@ -15,6 +15,7 @@ from edge.tools.image import own_python
 from edge.tools.image.content import payload, recipe, wheels
 from edge.tools.image.package import build, environment, runtime
 from edge.tools.image.package.debian import NODE_PACKAGE
+from node.disk import module_copies
 from tests.support.labs import ROOT
 
 NOT_ON_DEVICES = ("hub", "edge/tools/ctl", "edge/tools/lab", "edge/tools/image", "edge/manifest")
@@ -37,6 +38,26 @@ def test_requirements_come_from_the_wheel_and_not_from_the_installed_metadata(tm
 def test_rejects_a_wheel_without_the_lock_file(tmp_path):
     with pytest.raises(ImageError, match=r"requirements\.lock"):
         environment.read_requirements(NODE_PACKAGE, write_wheel(tmp_path / "tutti.whl", {}))
+
+
+def test_only_startup_modules_leave_the_archive_and_the_result_is_reproducible(tmp_path):
+    unpacked = ("re/__init__.pyc", "re/_parser.pyc", "typing.pyc")
+    archived = [f"{name}.pyc" for name in module_copies.STANDARD_MODULES]
+    results = []
+    for year in (2020, 2021):
+        home = tmp_path / str(year)
+        path = home / runtime.STDLIB_ARCHIVE
+        path.parent.mkdir(parents=True)
+        with zipfile.ZipFile(path, "w") as archive:
+            for name in (*unpacked, *archived):
+                archive.writestr(zipfile.ZipInfo(name, (year, 1, 1, 0, 0, 0)), name)
+        runtime.unpack_startup_modules(home)
+        for name in unpacked:
+            assert (home / own_python.LIBRARY_FOLDER / name).read_text() == name
+        with zipfile.ZipFile(path) as archive:
+            assert [archive.read(name).decode() for name in archive.namelist()] == archived
+        results.append(path.read_bytes())
+    assert results[0] == results[1]
 
 
 def test_the_sbom_has_the_openssl_that_each_wheel_brings(tmp_path):
