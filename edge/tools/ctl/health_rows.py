@@ -21,9 +21,9 @@ from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.tools.ctl.hub import http_client, paths
 from edge.tools.ctl.rollout import current_revision
-from edge.tools.ctl.secrets import eligibility, recipients, sealed
-from edge.tools.ctl.secrets.eligibility import SecretEligibility
 from edge.trust import shared_port, succession
+lazy from edge.tools.ctl.secrets import eligibility, recipients, sealed
+lazy from edge.tools.ctl.secrets.eligibility import SecretEligibility
 
 MQTT_PORT = 8883
 
@@ -40,7 +40,10 @@ def collect_rows(fleet: Fleet) -> FleetRows:
     listed = hub.list_deployments_if_changed("", 0.0)[0] or ()
     if listed:
         hub.read_ahead(paths.rollout_path(listed[0].name))
-    devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
+    # Both take time for each device, so a fleet without secrets or volumes skips them.
+    has_secrets = any(w.all_secrets for each in ledger.deployments.values() for w in each.workloads)
+    devices = eligibility.load_eligibility(fleet, rows, lambda _: False) if has_secrets else None
+    views = fleet.snapshot.scheduler_views(rows) if any(e.volumes for e in rows.nodes) else ()
     rollouts = tuple(_rollouts(fleet, listed))
     effective, previous = current_revision.fetch_all_running(fleet, rows.replicas, rollouts)
     review = countersigning.complete_review(fleet)
@@ -67,15 +70,13 @@ def collect_rows(fleet: Fleet) -> FleetRows:
             rows.nodes, rows.replicas, ledger, effective
         ),
         detached=left_behind.unused_image_volumes(
-            effective,
-            devices.placement.nodes,
-            {row.slot for row in rows.replicas if row.wanted},
+            effective, views, {row.slot for row in rows.replicas if row.wanted}
         ),
         events=hub.last_events(),
         rejections=hub.get_rejection_counts(),
-        missing_secrets=_missing_secrets(devices),
-        undelivered_secrets=_undelivered_secrets(devices),
-        unapproved_devices=_unapproved_devices(devices),
+        missing_secrets=_missing_secrets(devices) if devices else (),
+        undelivered_secrets=_undelivered_secrets(devices) if devices else {},
+        unapproved_devices=_unapproved_devices(devices) if devices else {},
         unverified_documents=frozenset(fleet.store.used_versions),
         lapsed_operators=sorted(succession.lapsed_documents(review.ledger, fleet.now())),
         missed_deletions=review.missed_deletions,
