@@ -69,11 +69,13 @@ def _install_advice(name: str, extra: str) -> str:
 
 
 def import_msgspec() -> None:
-    """Import msgspec, but stop it from loading the optional `typing_extensions` module.
+    """Import msgspec, but skip the optional `typing_extensions`, and defer its JSON Schema support.
 
-    It works without that module, whose import takes 8 ms, a tenth of a short command's run time.
+    Those imports take 10 ms, a tenth of a short command's run time.
     """
-    import_without("msgspec", "typing_extensions")
+    import_with_stubs(
+        "msgspec", {"typing_extensions": None, **lazy_stubs("msgspec.inspect", "textwrap")}
+    )
 
 
 def import_without(name: str, *optional: str) -> None:

@@ -23,10 +23,10 @@ really moves. Start reading at `assignment.assign`; `views` has its view of a de
 `layouts` has the rules for a rename, or a change of a workload's failover mode, volumes or group.
 """
 
-from edge.placement.colocation import Request, ask
-from edge.placement.filters import Ask, eligible, reason
-from edge.placement.views import Held, Load, NodeView, facts_labels
 lazy from edge.placement.assignment import Placement, Unmatched, Unplaced, assign, explain, held
+lazy from edge.placement.colocation import Request, ask
+lazy from edge.placement.filters import Ask, eligible, reason
+lazy from edge.placement.views import Held, Load, NodeView, facts_labels
 
 __all__ = [
     "Ask",

@@ -29,11 +29,12 @@ def run_command() -> None:
 
 
 def _prefetch(args: Sequence[str]) -> None:
-    """Send the first hub request of `deploy`, `plan` or `get nodes` in the background."""
+    """Send the first hub requests of `deploy`, `plan` or a listing in the background."""
     has_file = any(not arg.startswith("-") for arg in args[1:])
     is_deploy = args[:1] == ["deploy"] and has_file
     is_plan = args[:1] in (["plan"], ["diff"])
-    if not (is_deploy or is_plan) and args[:2] != ["get", "nodes"]:
+    listing = _listing_command(args)
+    if not (is_deploy or is_plan or listing):
         return
     if any(arg.startswith(("--context", "--log-level", "--help", "-h")) for arg in args):
         return
@@ -45,4 +46,14 @@ def _prefetch(args: Sequence[str]) -> None:
     elif is_plan:
         prefetch.prefetch_plan_requests(None)
     else:
-        prefetch.prefetch_device_list(None)
+        prefetch.prefetch_listing(listing, None)
+
+
+def _listing_command(args: Sequence[str]) -> str:
+    """Return the name of a command that lists the whole fleet, or else ""."""
+    if args[:2] == ["get", "nodes"]:
+        return "get nodes"
+    if args[:1] == ["status"]:
+        return "status"
+    is_whole_fleet = all(arg.startswith("-") for arg in args[1:])
+    return "ps" if args[:1] == ["ps"] and is_whole_fleet else ""

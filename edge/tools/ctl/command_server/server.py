@@ -30,15 +30,17 @@ from edge.tools.ctl.output.exits import ExitCode
 from edge.util import syscalls
 from edge.util.units import MIB
 
-PRELOADED_COMMANDS = ("deploy", "describe", "plan", "show", "why")
+PRELOADED_COMMANDS = ("deploy", "describe", "maintenance", "plan", "show", "why")
 PRELOADED_MODULES = (
     *(f"edge.tools.ctl.commands.{name}" for name in PRELOADED_COMMANDS),
     # Modules that a deploy otherwise imports while it waits for the hub.
+    "edge.events.audit",
     "edge.tools.ctl.commands.shared.confirmation",
     "edge.tools.ctl.deploy.pipeline",
     "edge.tools.ctl.deploy.submission",
     "edge.tools.ctl.deploy.loading.deployed_lookup",
     "edge.tools.ctl.deploy.loading.manifests",
+    "edge.tools.ctl.fleet.log_tails",
     "edge.tools.ctl.waiting.watch",
     "edge.tools.ctl.main",
     "ctypes",

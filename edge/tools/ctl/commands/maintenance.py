@@ -5,10 +5,10 @@ from collections.abc import Mapping
 import click
 
 from edge.documents import Maintenance
-from edge.tools.ctl.fleet import sites
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.tools.ctl.output import tables
+lazy from edge.tools.ctl.fleet import sites
 
 
 @click.command()

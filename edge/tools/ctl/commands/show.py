@@ -8,16 +8,12 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
-from edge.api.blobs import ImageRow
-from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Deployment, SiteStop
 from edge.errors import RequestError
-from edge.tools.ctl.commands import maintenance
 from edge.tools.ctl.commands.shared import listing
 from edge.tools.ctl.commands.shared.listing import ListCommand
-from edge.tools.ctl.deploy.revisions import overrides
-from edge.tools.ctl.fleet import device_verification, prefetch, sites
+from edge.tools.ctl.fleet import device_verification, prefetch
 from edge.tools.ctl.fleet.fleet import Fleet, open_fleet
 from edge.tools.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.tools.ctl.options import (
@@ -31,8 +27,12 @@ from edge.tools.ctl.output import tables, terminal
 from edge.trust.sites import removed_sites
 from edge.util.text_utils import join_truncated, truncate
 from edge.util.units import format_size
+lazy from edge.api.blobs import ImageRow
+lazy from edge.api.deployments import DeploymentRow
 lazy from edge.status.running_revisions import RunningRevision, find_running
-lazy from edge.tools.ctl.fleet import device_rows, inventory, site_listing
+lazy from edge.tools.ctl.commands import maintenance
+lazy from edge.tools.ctl.deploy.revisions import overrides
+lazy from edge.tools.ctl.fleet import device_rows, inventory, site_listing, sites
 lazy from edge.tools.ctl.rollout import old_revisions
 
 NOTE_COLUMN_WIDTH = 48
@@ -61,8 +61,7 @@ def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> N
 
     Warns about any device that did not join with a trusted join token.
     """
-    prefetched = prefetch.prefetch_device_list(opts.context)
-    prefetch.prefetch_device_list.cache_clear()  # a lab runs this repeatedly in one process
+    prefetched = prefetch.take_listing("get nodes", opts.context)
     with open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(prefetched=prefetched)
         fleet.snapshot.trusted_keys()
@@ -196,7 +195,9 @@ def ps(
     -o wide adds the revision that each replica really runs, with its image tags and its note.
     """
     deployment, _, workload = target.partition("/")
+    prefetched = None if deployment else prefetch.take_listing("ps", opts.context)
     with open_fleet(opts.context) as fleet:
+        fleet.prefetch_hub_responses(prefetched=prefetched)
         _warn_if_stale(fleet)
         if site:
             sites.require_site(fleet.snapshot, site)

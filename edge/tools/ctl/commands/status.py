@@ -5,7 +5,7 @@ import sys
 import click
 
 from edge.tools.ctl import health_rows
-from edge.tools.ctl.fleet import overview
+from edge.tools.ctl.fleet import overview, prefetch
 from edge.tools.ctl.fleet.fleet import open_fleet
 from edge.tools.ctl.options import GlobalOptions, global_options
 from edge.tools.ctl.output import terminal
@@ -22,7 +22,9 @@ def status(opts: GlobalOptions) -> int:
     Problems come first, and long lists are cut short; -o json lists everything. The exit code is 1
     if anything needs attention.
     """
+    prefetched = prefetch.take_listing("status", opts.context)
     with open_fleet(opts.context) as fleet:
+        fleet.prefetch_hub_responses(prefetched=prefetched)
         rows = health_rows.collect_rows(fleet)
         series = []
         if any(w.alerts for each in rows.ledger.deployments.values() for w in each.workloads):

@@ -29,18 +29,13 @@ from edge.documents import (
     codec,
     schemas,
 )
-from edge.encryption.labels import is_encrypted
 from edge.errors import ConfigError, EdgeError, RequestError, TrustError, Unreachable, WireError
-from edge.events import audit
 from edge.sealing import SigningKey
-from edge.tools.ctl.fleet import approval, bootstrap, log_tails, rejections
-from edge.tools.ctl.fleet.approval import EnrolledDevice
 from edge.tools.ctl.fleet.prefetch import PrefetchedRequests
 from edge.tools.ctl.fleet.snapshot import Snapshot
-from edge.tools.ctl.home import agent, contexts, credentials, keys, trust_store
+from edge.tools.ctl.home import contexts, credentials, trust_store
 from edge.tools.ctl.home.contexts import Context
 from edge.tools.ctl.home.credentials import Credential
-from edge.tools.ctl.home.keys import OperatorKey
 from edge.tools.ctl.home.trust_store import TrustStore
 from edge.tools.ctl.hub import api, http_client, session
 from edge.tools.ctl.hub.api import HubClient
@@ -48,13 +43,22 @@ from edge.tools.ctl.hub.session import CachedSession
 from edge.tools.ctl.output import terminal
 from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.tools.ctl.output.interface import UserInterface
-from edge.trust import Ledger, Refused, approvals, grants, root_history
+from edge.trust import Ledger, Refused, approvals, grants
+lazy from edge.encryption.labels import is_encrypted
+lazy from edge.events import audit
+lazy from edge.tools.ctl.fleet import approval, bootstrap, log_tails, rejections
+lazy from edge.tools.ctl.fleet.approval import EnrolledDevice
+lazy from edge.tools.ctl.home import agent, keys
+lazy from edge.tools.ctl.home.keys import OperatorKey
+lazy from edge.trust import root_history
 
 ROOT_KEY_FILE = "root.key"
 PENDING_KEY_SUFFIX = ".new"  # a new root key has it until the hub has accepted the rotation
 OPERATOR_KEY_FILE = "operator.key"
 DEFAULT_HUB_PORT = 8443  # the hub's own default
 UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
+
+type _OptionalOperatorKey = OperatorKey | None
 
 
 class Fleet(Struct, kw_only=True, dict=True):
@@ -76,7 +80,7 @@ class Fleet(Struct, kw_only=True, dict=True):
     _hub: HubClient | None = None
     _connection: http_client.HubConnection | None = None
     _tls: SSLContext | None = None
-    _operator: OperatorKey | None = None
+    _operator: _OptionalOperatorKey = None
     _root: SigningKey | None = None
     _public: str = ""
     _spare: list[HubClient] = field(default_factory=list)

@@ -19,6 +19,12 @@ from edge.tools.ctl.hub.http_client import PrefetchThread
 from edge.tools.ctl.hub.session import CachedSession
 from edge.util import decoding
 
+LISTING_PATHS = {
+    "get nodes": (paths.NODES_PATH,),
+    "ps": (paths.HUB_INFO_PATH, paths.replicas_path()),
+    "status": (paths.NODES_PATH, paths.replicas_path(), paths.DEPLOYMENTS_PATH),
+}
+
 
 class PrefetchedRequests(Struct, frozen=True, kw_only=True):
     """Hub requests that were sent early, and the cached login session that they used."""
@@ -44,12 +50,19 @@ def prefetch_plan_requests(context: str | None) -> PrefetchedRequests | None:
 
 
 @cache
-def prefetch_device_list(context: str | None) -> PrefetchedRequests | None:
-    """Start fetching the device list in the background; None without a cached hub login.
+def prefetch_listing(command: str, context: str | None) -> PrefetchedRequests | None:
+    """Start the requests of a command in `LISTING_PATHS`; None without a cached hub login.
 
-    In a large fleet the request takes as long as edgectl's start-up, so the two overlap.
+    In a large fleet they take as long as edgectl's start-up, so the two overlap.
     """
-    return _start(context, lambda _trust_version: (paths.NODES_PATH,), {})
+    return _start(context, lambda _trust_version: LISTING_PATHS[command], {})
+
+
+def take_listing(command: str, context: str | None) -> PrefetchedRequests | None:
+    """Return `prefetch_listing` and forget it, because a lab runs many commands in one process."""
+    prefetched = prefetch_listing(command, context)
+    prefetch_listing.cache_clear()
+    return prefetched
 
 
 def _start(

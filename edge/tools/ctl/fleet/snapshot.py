@@ -23,9 +23,7 @@ from edge.documents import (
 )
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.model import substitution
-from edge.tools.ctl.fleet import approval, missed_handovers, rejections
-from edge.tools.ctl.fleet.approval import EnrolledDevice
-from edge.tools.ctl.fleet.rejections import Rejection
+from edge.tools.ctl.fleet import missed_handovers
 from edge.tools.ctl.home.trust_store import TrustStore
 from edge.tools.ctl.hub.api import HubClient
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
@@ -33,7 +31,9 @@ from edge.tools.ctl.output.interface import Notify
 from edge.trust import Ledger, Refused
 from edge.trust.sites import existing_sites, removed_sites, select_in_scope
 lazy from edge.placement import NodeView
-lazy from edge.tools.ctl.fleet import device_rows
+lazy from edge.tools.ctl.fleet import approval, device_rows, rejections
+lazy from edge.tools.ctl.fleet.approval import EnrolledDevice
+lazy from edge.tools.ctl.fleet.rejections import Rejection
 
 # In dependency order: a document comes after those that it relies on.
 ENROLMENT_PREFIXES = ("voucher/", "revocation", "member/")

@@ -17,7 +17,6 @@ import msgspec
 
 from edge import documents, envelope
 from edge.api import hub as hub_api
-from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
 from edge.api.hub import Error, Event, Events, HubWord, Result, Results
 from edge.api.nodes import (
     NeighbourRow,
@@ -36,7 +35,6 @@ from edge.sealing import Signer
 from edge.status import stored_texts
 from edge.tools.ctl.hub import paths, session
 from edge.tools.ctl.hub.http_client import HttpReply, HubConnection
-from edge.tools.ctl.hub.rollout_views import RolloutView
 from edge.tools.ctl.hub.session import CachedSession
 from edge.util import decoding, files, units
 lazy from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
@@ -47,6 +45,7 @@ lazy from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerCheck
 lazy from edge.api.bundles import ImportedReport, ReportFile, SiteExport
 lazy from edge.api.calls import Inbound, Outbound
 lazy from edge.api.cost import Costs
+lazy from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
 lazy from edge.api.inventory import InventoryPage, InventoryRow
 lazy from edge.api.links import LinkMade, LinkRow, Links, LinkSeries, LinkWish
 lazy from edge.api.series import (
@@ -61,6 +60,7 @@ lazy from edge.api.series import (
 )
 lazy from edge.api.telemetry import DeviceMetricsPage, FiguresRow
 lazy from edge.blobs.hub_client import BlobClient
+lazy from edge.tools.ctl.hub.rollout_views import RolloutView
 lazy from edge.web import pages
 
 HUB_ERROR_PREFIX = "the hub returned an error: "
@@ -78,6 +78,7 @@ PAGES_MAX = 10_000  # guards against a hub that never ends a list
 
 type Polled[ResponseT] = tuple[ResponseT | None, str]
 """The result of a long poll: the response (None if unchanged) and its ETag."""
+type RolloutDecrypter = Callable[[RolloutView], RolloutView]
 Headers = dict[str, str]
 
 
@@ -94,7 +95,7 @@ class HubCredentials(msgspec.Struct, frozen=True, kw_only=True):
     floor: float = 0.0
     trust: int = 0
     """The version of the fleet's list of trusted keys, which is cached with the session."""
-    unseal: Callable[[RolloutView], RolloutView] = lambda rollout: rollout
+    unseal: RolloutDecrypter = lambda rollout: rollout
     """Decrypts the container logs in a rollout status with the operator's key."""
     update_hub: Callable[[HubClient], None] = lambda _: None
     """Sends a restored hub its lost key lists, without which it trusts removed operators."""
@@ -163,7 +164,7 @@ class HubClient:
 
         Raises `ConfigError` if the hub is outdated.
         """
-        info = _decode(self._connection.get("/v1/hub"), HubWord)
+        info = _decode(self._connection.get(paths.HUB_INFO_PATH), HubWord)
         if schemas.is_outdated(info.schema):
             release = schemas.OLDEST_RELEASE
             problem = f"cannot use the hub at {self.address}: it is older than {release}"
@@ -291,7 +292,7 @@ class HubClient:
         self, etag: str, wait: float
     ) -> Polled[tuple[DeploymentRow, ...]]:
         """Return deployment summaries and their ETag, None if nothing changed."""
-        response, etag = self._long_poll("/v1/deployments", Deployments, etag, wait)
+        response, etag = self._long_poll(paths.DEPLOYMENTS_PATH, Deployments, etag, wait)
         return (response.deployments if response else None), etag
 
     def status(self, deployment: str, etag: str = "", wait: float = 0.0) -> Polled[Status]:

@@ -2,6 +2,8 @@
 
 from urllib.parse import quote
 
+DEPLOYMENTS_PATH = "/v1/deployments"
+HUB_INFO_PATH = "/v1/hub"
 NODES_PATH = "/v1/nodes?limit=1000"
 
 

@@ -6,13 +6,14 @@ the output can be read line by line.
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 import click
+from msgspec import Struct
 
 from edge.tools.ctl.options import GlobalOptions
-from edge.tools.ctl.output import live, terminal
+from edge.tools.ctl.output import terminal
+lazy from edge.tools.ctl.output import live
 lazy from edge.tools.ctl.waiting.loop import Poller
 
 type RowFetcher[Row] = Callable[[str, float], tuple[Sequence[Row] | None, str]]
@@ -22,8 +23,7 @@ WATCH_IGNORED_FIELDS = frozenset({"last_seen"})
 WATCH_OPTION = click.option("--watch", "-w", "is_watched", is_flag=True, help="Watch for changes.")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ListCommand[Row]:
+class ListCommand[Row](Struct, frozen=True, kw_only=True):
     """The callbacks of a list command: fetch its rows, and format them as JSON or a table."""
 
     fetch: RowFetcher[Row]

@@ -89,3 +89,13 @@ def test_plan_prefetches_without_announcing_a_deploy(hub):
     finish(prefetch.prefetch_plan_requests.__wrapped__(None))
     assert server.paths() == list(paths.deploy_prefetch_paths(3))
     assert not any("Tutti-Deploying" in each.headers for each in server.asked)
+
+
+@pytest.mark.parametrize("command", prefetch.LISTING_PATHS)
+def test_a_listing_takes_over_its_early_requests_only_once(hub, command):
+    server, _, _ = hub
+    early = prefetch.prefetch_listing(command, None)
+    assert prefetch.take_listing(command, None) is early
+    finish(early)
+    finish(prefetch.take_listing(command, None))
+    assert server.paths() == 2 * list(prefetch.LISTING_PATHS[command])
