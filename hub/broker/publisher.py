@@ -87,6 +87,7 @@ class Publisher:
         """Topics whose content was sent only to the connected device. The broker retains none."""
         self._compressing: set[str] = set()
         """The names of the devices whose messages are compressed."""
+        self._prefixes = compression.PrefixCache()
         self._writer = writer
         self._client = client
         self._is_builtin = is_builtin
@@ -309,7 +310,7 @@ class Publisher:
         fleet = FleetName(self._writer.state.ledger.fleet)
         node, leaf = topics.parse_node(fleet, topic) or ("", "")
         if node in self._compressing and leaf in COMPRESSED_TOPICS:
-            payload = compression.compress(payload)
+            payload = compression.compress(payload, self._prefixes)
         if node:
             self._writer.traffic.count(node, leaf, len(topic) + len(payload))
         return await self._client.publish(topic, payload, qos=qos, retain=retain)

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge import envelope
-from edge.mqtt.compression import MARKER, MESSAGE_MAX, compress, decompress
+from edge.mqtt.compression import MARKER, MESSAGE_MAX, PrefixCache, compress, decompress
 from edge.util.units import MIB
 from tests.support import builders
 
@@ -26,6 +26,18 @@ def packed(pieces: object) -> bytes:
 def test_the_receiver_gets_the_exact_bundle(payloads):
     message = bundle_of(*payloads)
     assert decompress(compress(message)) == message
+
+
+@given(st.lists(st.lists(st.sampled_from([b"", b"a" * 200, b"b" * 200]), max_size=3), max_size=9))
+def test_a_prefix_cache_does_not_change_any_message(bundles):
+    cache = PrefixCache()
+    for message in (bundle_of(*each) for each in bundles):
+        assert compress(message, cache) == compress(message)
+
+
+def test_a_message_without_a_payload_is_compressed():
+    message = msgspec.json.encode([{"kind": "started"}] * 20)
+    assert compress(message) != message == decompress(compress(message))
 
 
 def test_a_report_gets_smaller_than_with_zlib_alone():
