@@ -2,9 +2,11 @@
 
 Each size gets a new hub with SQLite and its own Mosquitto, and uses the real `edgectl`. The devices
 are simulated in this process (`tests.bench.scale_devices`), and run one workload each. They enrol
-20 at a time and get three revisions, which `edgectl deploy` waits for; the last is a rollout in
-three waves of sites. The fleet is listed and left idle for a while. Then the broker is killed.
-Finally, the hub and its broker restart with a day of stored metrics for every device.
+20 at a time and get three revisions, which `edgectl deploy` waits for. The second goes to all
+devices at once, because it changes a setting and no container. The third is a rollout in three
+waves of sites. The fleet is listed and left idle for a while. Then the broker is killed, and the
+hub and its broker restart with a day of stored metrics for every device. Finally, a new image goes
+through the default rollout.
 
 A restart is complete when every device has reconnected and the hub has seen it since. `edgectl get
 deployments` is polled meanwhile, and the hub's numbers include that load. At most 64 TLS handshakes
@@ -75,6 +77,7 @@ name = "web"
 image = "{image}"
 every = "*"
 """
+SETTING = 'order = "stop-first"\n'
 WAVES = """
 [rollout]
 waves_by = "site"
@@ -229,16 +232,17 @@ def running_fleet(
         for tag in "123":
             registry.image("web", tag)
         image = f"{registry.name}/web"
-        _deploy(meter, "first deploy", f"{image}:1")
+        _deploy(meter, "first deploy", 1, f"{image}:1")
         yield meter, fleet, image
 
 
 def _measure_fleet(devices: int, per_site: int, idle_for: float) -> dict[str, Measurement]:
     with running_fleet(devices, per_site, HANDSHAKES) as (meter, _, image):
         site = meter.site
-        _deploy(meter, "change to all", f"{image}:2")
+        _deploy(meter, "change to all", 2, f"{image}:1", SETTING)
+        _require_no_rollout()
         meter.record_memory("before the waves")
-        _deploy(meter, "three waves", f"{image}:3", WAVES)
+        _deploy(meter, "three waves", 3, f"{image}:2", WAVES)
         _list(meter)
         with meter.work("idle"):
             time.sleep(idle_for)
@@ -251,6 +255,7 @@ def _measure_fleet(devices: int, per_site: int, idle_for: float) -> dict[str, Me
             site.state / storage.TELEMETRY_FOLDER, devices, time.time(), ("", "web/web")
         )
         _restart(meter, "hub restarted", site.start)
+        _deploy(meter, "default rollout", 4, f"{image}:3")
     return meter.results()
 
 
@@ -298,14 +303,20 @@ def _probing_api(meter: Meter) -> Iterator[None]:
     meter.note("storm, slowest API response", result.result(), "s")
 
 
-def _deploy(meter: Meter, what: str, image: str, rollout: str = "") -> None:
+def _deploy(meter: Meter, what: str, revision: int, image: str, extra: str = "") -> None:
     path = meter.site.folder / "web.toml"
-    path.write_text(MANIFEST.format(image=image) + rollout)
+    path.write_text(MANIFEST.format(image=image) + extra)
     meter.settle()
     with meter.work(what, "edgectl"):
         _edgectl("deploy", str(path), "--yes", "--timeout", f"{TIMEOUT:.0f}s")
-    if (count := meter.tally[f"version {image.rpartition(':')[2]}"]) != meter.devices:
-        raise BenchFailed(f"edgectl deploy ended when {count} devices ran {image}")
+    if (count := meter.tally[f"version {revision}"]) != meter.devices:
+        raise BenchFailed(f"edgectl deploy ended when {count} devices ran revision {revision}")
+
+
+def _require_no_rollout() -> None:
+    with open_fleet() as opened:
+        if opened.snapshot.require_deployment("web").fallback:
+            raise BenchFailed("the change did not go to all devices at once")
 
 
 def _list(meter: Meter) -> None:
