@@ -168,9 +168,8 @@ def parts_of(slot: str) -> tuple[str, str, str]:
     """Split a replica ID into workload, separator and suffix: ``web``, ``.``, ``2``."""
     replica = replica_of(slot)
     for separator in "~@.":
-        workload, matched, suffix = replica.partition(separator)
-        if matched:
-            return workload, separator, suffix
+        if separator in replica:
+            return replica.partition(separator)
     return replica, "", ""
 
 

@@ -34,6 +34,8 @@ def _canonical_struct(part: Any) -> Any:  # noqa: ANN401 - any struct, and the s
     struct_type: type[msgspec.Struct] = type(part)
     for name, default in _ambiguous(struct_type):
         original = getattr(part, name)
+        if original is default:
+            continue
         value = canonicalise(original)
         if value == default:
             value = default
