@@ -408,7 +408,7 @@ ANYWHERE = builders.workload(every="*")
 SLOTS = ("web/web@n1", "web/web@n2")
 
 
-async def start_rollout(writer: StateWriter) -> None:
+async def start_rollout(writer: StateWriter, **settings: float) -> None:
     """Run revision 1 on n1 and n2, then deploy revision 2 with n1 as the canary."""
     await offline_hub.adopt_and_enrol(writer, N1, N2)
     for device in (N1, N2):
@@ -417,7 +417,7 @@ async def start_rollout(writer: StateWriter) -> None:
     for device, slot in zip((N1, N2), SLOTS, strict=True):
         offline_hub.report(writer, device, 2, replicas=(builders.status(slot),))
     newest = builders.deployment(
-        version=2, workloads=(ANYWHERE,), rollout=builders.rollout(), fallback=1
+        version=2, workloads=(ANYWHERE,), rollout=builders.rollout(**settings), fallback=1
     )
     writer.queue.decision_due.clear()
     await offline_hub.post(writer, signed(newest))
@@ -478,11 +478,14 @@ async def test_new_evidence_is_published_to_devices_that_still_need_it(folder: P
         assert writer.queue.take_publish_batch().nodes == ("n2",)
 
 
-async def test_deadline_of_a_new_rollout_wakes_the_scheduler(folder: Path) -> None:
+@pytest.mark.parametrize(("deadline", "wakes"), [(30.0, True), (600.0, False)])
+async def test_only_a_near_deadline_of_a_new_rollout_wakes_the_scheduler(
+    folder: Path, deadline: float, wakes: bool
+) -> None:
     """If no device reacts to the rollout, nothing else would end the scheduler's sleep in time."""
     async with offline_hub.open_writer(folder) as writer:
-        await start_rollout(writer)
-        assert writer.queue.decision_due.is_set()
+        await start_rollout(writer, progress_deadline=deadline)
+        assert writer.queue.decision_due.is_set() == wakes
 
 
 async def test_views_are_refreshed_when_a_rollout_deadline_stops(folder: Path) -> None:
