@@ -192,8 +192,10 @@ class Device:
         """Without this condition, the hub would make each unchanged job a canary in turn."""
         new = self._revisions.get((status.deployment, status.version))
         old = new and self._revisions.get((new.name, new.fallback))
+        if old is None:
+            return status
         view = NodeView(name=self._name, site=SiteName(self.site))
-        if not (old and revision_changes.is_unchanged(old, new, status.workload, view)):
+        if not revision_changes.is_unchanged(old, new, status.workload, view):
             return status
         condition = Condition(kind=conditions.UNCHANGED, code=conditions.UNCHANGED_REPLICA)
         return msgspec.structs.replace(status, conditions=(condition,))

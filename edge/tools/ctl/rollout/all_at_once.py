@@ -62,6 +62,8 @@ def awaited_replicas(replicas: Sequence[RolloutReplicaView]) -> list[RolloutRepl
     if no other site can test its workload.
     """
     scheduled = [each for each in replicas if each.node and not each.missing_need]
+    if not any(each.closed_until for each in replicas):
+        return scheduled
     tested = {workload_of(e.slot) for e in scheduled if e.proved or not e.closed_until}
     untested = (e for e in replicas if e.closed_until and workload_of(e.slot) not in tested)
     return [*(each for each in scheduled if not each.closed_until), *untested]
@@ -71,6 +73,8 @@ def _with_missing_needs(
     replicas: Sequence[RolloutReplicaView], status: Status, workloads: Sequence[Workload]
 ) -> tuple[RolloutReplicaView, ...]:
     """Mark the replicas that wait, even indirectly, for a workload that their site cannot run."""
+    if not status.unplaced:
+        return tuple(replicas)
     known = {each.name: each for each in workloads}
     placed = {(workload_of(each.slot), each.site) for each in replicas if each.node}
     unplaced = {(each.workload, site_and_number(each.slot)[0]) for each in status.unplaced}

@@ -150,13 +150,14 @@ class _RevisionWatch:
             self._log.show((), progress.lines)
 
     def _draw(self, view: RolloutView, *, has_ended: bool) -> None:
-        frame = rollout_text.live_view_lines(view, time.time())
+        frame: Sequence[str] = ()
+        is_replaced_by_result = has_ended and not self._is_verbose
+        if self.screen.redraws_in_place and not is_replaced_by_result:
+            frame = rollout_text.live_view_lines(view, time.time())
         lines: Sequence[str] = ()
         if self._is_verbose:
             lines = rollout_text.progress_log_lines(view)
-        elif has_ended:  # the result replaces the live view
-            frame = ()
-        else:
+        elif not has_ended:
             lines = self._brief_log.current_lines(view, time.monotonic() - self._began_at)
         self.screen.show(frame, lines)
         if not self.screen.redraws_in_place:
