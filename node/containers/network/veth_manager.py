@@ -84,7 +84,7 @@ class VethManager:
 
         This needs its own call, because the reconciler does not see helper containers.
         """
-        self._addresses.taken.pop(name, None)
+        self._addresses.release(name)
         _remove(self.folder / name)
 
     def write_etc_files(self, endpoint: ContainerEndpoint, files: dict[str, str]) -> None:

@@ -38,7 +38,8 @@ def test_timeline_shows_a_failover_from_kill_to_recovery():
     )
     kinds = [each.kind for each in result.timeline if each.kind != "moved"]
     assert kinds[:3] == ["runs", "kill", "ended"]
-    assert kinds[-3:] == ["takeover", "started", "answers"]
+    recovery = [each for each in kinds[3:] if each != "dead"]  # neighbours may notice late
+    assert recovery[-3:] == ["takeover", "started", "answers"]
     assert [each.at for each in result.timeline if each.kind == "kill"] == [10.0]
     (replica,) = result.replicas
     assert (replica.replica, replica.takeovers, replica.term) == ("shop/web.1", 1, 2)
