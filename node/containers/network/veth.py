@@ -7,7 +7,6 @@ policy is in `node.network.nft_table`.
 """
 
 import ipaddress
-import threading
 from collections.abc import Iterable
 
 from msgspec import Struct, field
@@ -62,43 +61,33 @@ class AddressAllocator(Struct):
     """Container name → its allocated address and ports."""
     _seen: frozenset[str] = frozenset()
     _last: int = 0
-    _lock: threading.Lock = field(default_factory=threading.Lock)
-    """Containers are listed in one thread while another allocates."""
 
     def sync_with_containers(self, endpoints: Iterable[ContainerEndpoint]) -> frozenset[str]:
         """Record the existing containers; return the names of those that are gone."""
         current = {each.name: each for each in endpoints}
-        with self._lock:
-            gone = self._seen - current.keys()
-            self._seen = frozenset(current)
-            self.taken = {k: v for k, v in self.taken.items() if k not in gone} | current
+        gone = self._seen - current.keys()
+        self._seen = frozenset(current)
+        self.taken = {k: v for k, v in self.taken.items() if k not in gone} | current
         if not self._last:
             self._last = max((last_ipv4_octet(e.address) for e in current.values()), default=0)
         return gone
 
     def allocate(self, replica: Replica, name: str, host_name: str) -> ContainerEndpoint:
         """Allocate a new container's address; raise `ConfigError` if none is left."""
-        with self._lock:
-            address = (
-                "" if replica.workload.network == "host" else self._next_address(replica, name)
-            )
-            # It may replace a container of the same name, whose removal must not free it.
-            self._seen -= {name}
-            self.taken[name] = endpoint = ContainerEndpoint(
-                name=name,
-                address=address,
-                slot=replica.slot,
-                deployment=replica.deployment,
-                workload=WorkloadName(replica.workload.name),
-                host_name=host_name,
-                ports=container_ports(replica.workload),
-                service_ports=mapped_service_ports(replica.workload),
-            )
+        address = "" if replica.workload.network == "host" else self._next_address(replica, name)
+        # It may replace a container of the same name, whose removal must not free it.
+        self._seen -= {name}
+        self.taken[name] = endpoint = ContainerEndpoint(
+            name=name,
+            address=address,
+            slot=replica.slot,
+            deployment=replica.deployment,
+            workload=WorkloadName(replica.workload.name),
+            host_name=host_name,
+            ports=container_ports(replica.workload),
+            service_ports=mapped_service_ports(replica.workload),
+        )
         return endpoint
-
-    def release(self, name: str) -> None:
-        with self._lock:
-            self.taken.pop(name, None)
 
     def _next_address(self, replica: Replica, name: str) -> str:
         used = {last_ipv4_octet(e.address) for e in self.taken.values() if e.name != name}

@@ -4,6 +4,7 @@ A container keeps its address for its lifetime. The files are on disk, not in /r
 that they can still be mounted after a power cut.
 """
 
+import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -28,6 +29,8 @@ class VethManager:
         self.on_attach: Callable[[], None] = lambda: None
         """Called when a container has got its address, before Podman creates it."""
         self._addresses = AddressAllocator()
+        self._lock = threading.Lock()
+        """Guards the addresses: containers are listed in one thread while another allocates."""
         self._is_swept = False
 
     @property
@@ -38,7 +41,8 @@ class VethManager:
     def sync_with_containers(self, containers: Iterable[Container]) -> None:
         """Record the existing containers, and remove the files of deleted ones."""
         endpoints = [_endpoint(each) for each in containers if each.host_name]
-        gone = self._addresses.sync_with_containers(endpoints)
+        with self._lock:
+            gone = self._addresses.sync_with_containers(endpoints)
         if self.is_ready and not self._is_swept:  # removed while the daemon was down
             self._is_swept = True
             names = {each.name for each in endpoints}
@@ -75,7 +79,8 @@ class VethManager:
         except OSError as error:
             problem = f"cannot prepare the network of {replica.slot}: {error.strerror}"
             raise StoreError(problem) from error
-        endpoint = self._addresses.allocate(replica, name, network_spec.host_name(replica))
+        with self._lock:
+            endpoint = self._addresses.allocate(replica, name, network_spec.host_name(replica))
         self.on_attach()
         return VethAttachment(endpoint=endpoint, folder=str(folder))
 
@@ -84,7 +89,8 @@ class VethManager:
 
         This needs its own call, because the reconciler does not see helper containers.
         """
-        self._addresses.release(name)
+        with self._lock:
+            self._addresses.taken.pop(name, None)
         _remove(self.folder / name)
 
     def write_etc_files(self, endpoint: ContainerEndpoint, files: dict[str, str]) -> None:
