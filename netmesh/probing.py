@@ -135,7 +135,7 @@ class Prober(Struct, kw_only=True):
                 neighbour.failure_check.postpone_timers(seconds)
 
     def join_failure_check(self, target: Neighbour, now: float) -> list[SendInstruction]:
-        """Check a member whose probe was skipped, because another needs help to reach it."""
+        """Also check a device that a neighbour cannot reach, unless it was heard recently."""
         was_skipped = self._is_small_site and now - target.heard_at > self.interval
         return self.start_failure_check(target, now) if was_skipped else []
 

@@ -33,7 +33,7 @@ _Pieces = Annotated[list[bytes], msgspec.Meta(max_length=2 * envelope.BUNDLE_COU
 
 
 class _Stream(msgspec.Struct, frozen=True, kw_only=True):
-    """A zlib stream that has consumed a message up to its last payload."""
+    """The state of zlib after the first part of a message, which many devices share."""
 
     compressor: Any
     output: bytes

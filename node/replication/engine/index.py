@@ -66,7 +66,7 @@ class CopyIndex:
 
     @property
     def _db(self) -> sqlite3.Connection:
-        """Return the database, with all rows inserted."""
+        """Return the connection, after inserting the rows that were queued for a batch."""
         self._insert_pending()
         return self._connection
 
