@@ -13,6 +13,7 @@ from edge.secrets import secret_values
 from edge.tools.ctl.actions import stops
 from edge.tools.ctl.deploy.planning import site_stops
 from edge.tools.ctl.deploy.revisions import stopped_sites
+from edge.tools.ctl.fleet import former_devices
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.fleet.revocations import build_next_revocation_list
 from edge.tools.ctl.secrets import removal
@@ -32,6 +33,23 @@ def all_devices(fleet: Fleet, site: str) -> dict[str, str]:
         e.name: e.id for e in fleet.snapshot.nodes() if e.site == site and e.name not in signed
     }
     return listed | {name: each.id for name, each in signed.items() if each.site == site}
+
+
+def revoked_devices(fleet: Fleet, site: str) -> dict[str, str]:
+    """Map the IDs of a site's revoked devices to their names.
+
+    The hub lists only the newest device of each name, so the replaced ones are looked up.
+    """
+    listed = {
+        e.id: e.name for e in fleet.snapshot.nodes() if e.site == site and e.state == "revoked"
+    }
+    replaced = {
+        device.id: name
+        for name in all_devices(fleet, site)
+        for device in former_devices.find_former_devices(fleet, name)
+        if device.site == site
+    }
+    return listed | replaced
 
 
 def own_values(fleet: Fleet, site: str) -> set[str]:

@@ -1,6 +1,6 @@
 """`edgectl site remove`: saves a site's data, and only then wipes its devices and forgets it."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -89,6 +89,7 @@ def remove_site(opts: GlobalOptions, /, **options: Any) -> None:  # noqa: ANN401
     with open_fleet(opts.context) as fleet:
         wipes.check_can_wipe(fleet, ())
         devices = _find_devices(fleet, request)
+        revoked_earlier = site_removal.revoked_devices(fleet, request.site)
         secrets = _decrypt_secrets(fleet, request.site, devices)
         archive = _open_archive(fleet, request)
         data = _find_data(fleet, request, devices, archive)
@@ -102,7 +103,7 @@ def remove_site(opts: GlobalOptions, /, **options: Any) -> None:  # noqa: ANN401
             _save_site(fleet, request, devices, data, archive)
         with _on_failure("a wipe that has begun is not undone"):
             _erase_site(fleet, request.site, devices)
-        kept = [*_describe_kept(request.site, devices, archive)]
+        kept = [*_describe_kept(request.site, devices, revoked_earlier, archive)]
         kept += site_removal.describe_references(fleet, request.site)
     lines = (f"site {request.site}: removed. Tutti cannot erase:", *(f"  {e}" for e in kept))
     result = {"site": request.site, "saved": archive and archive.receipt, "not_erased": kept}
@@ -277,14 +278,19 @@ def _erase_site(fleet: Fleet, site: str, devices: SiteDevices) -> None:
     site_changes.submit(fleet, site_changes.plan_removal(fleet, site))
 
 
-def _describe_kept(site: str, devices: SiteDevices, archive: SiteArchive | None) -> Iterator[str]:
+def _describe_kept(
+    site: str, devices: SiteDevices, revoked_earlier: Mapping[str, str], archive: SiteArchive | None
+) -> Iterator[str]:
     for name in sorted(devices.unwiped):
         yield f"all data and secrets on {name}, which was not wiped"
+    for device, name in sorted(revoked_earlier.items()):
+        subject = f"all data, secrets and any disk key on {name} ({device})"
+        yield f"{subject}, unless it was wiped before its earlier revocation"
     if archive:
         for slot, saved in archive.receipt.backups.items():
             yield f"the backups of {slot} in {saved.repository}; the last is {saved.backup}"
         yield f"the unencrypted secrets and data in {archive.folder}"
-    if devices.ids or archive:
+    if devices.ids or revoked_earlier or archive:
         yield "host folders, journals and the traces of deleted files: erase the devices' disks"
     yield "its entries in the audit log, the events and the hub's backups"
     yield f"[site.{site}] in fleet.toml, its row in a spreadsheet, and its alert receivers"
