@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from edge.api.nodes import NeighbourRow, NodeRow
 from edge.documents import Voters
+from edge.health.encryption import describe_lock, unlock_command
 from edge.tools.ctl.failover import vote_transfer
 from edge.tools.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.util.text_utils import join_truncated
@@ -35,6 +36,8 @@ def device_wait_reason(device: str, versions: Mapping[str, int], rows: Iterable[
     row = next((each for each in rows if each.id == device), None)
     if row is None:
         return "the hub does not list it"
+    if row.reporting and row.encryption and row.encryption.is_locked:
+        return f"it is {describe_lock(row)}; if it is in place, run `{unlock_command([row.name])}`"
     if row.state not in {"ready", "cordoned", "drained"}:
         return f"it is {row.state}" + (f" ({row.trouble})" if row.trouble else "")
     missing = sorted(name for name, version in versions.items() if row.held.get(name, 0) < version)
