@@ -47,6 +47,9 @@ from edge.tools.ctl.waiting.deploy import Rotation
 from edge.tools.ctl.waiting.rotation_failover import RotationFailover
 from edge.util.text_utils import closest_match, join_truncated, pluralise
 
+TYPO_SIMILARITY = 0.85
+"""High enough that db-password does not pass for a misspelt api-password."""
+
 # Scripts written for release 0.6.0 pass it to commands whose only question is the approval.
 ignored_yes_option = click.option("--yes", is_flag=True, hidden=True, expose_value=False)
 site_option = click.option(
@@ -338,8 +341,10 @@ def _report_if_unused(fleet: Fleet, name: str) -> None:
         _require_not_running(fleet, owner)
         terminal.print_message(f"no deployment {owner!r} yet; devices get the secret on deploy")
     elif short not in (uses := recipients.secret_names(deployment)):
-        hint = _suggestion(short, uses)
-        terminal.print_message(f"deployment {owner!r} does not use {short!r} yet{hint}")
+        similar = closest_match(short, uses, TYPO_SIMILARITY)
+        hint = f" (if this is a typo: it uses {similar!r})" if similar else ""
+        problem = f"deployment {owner!r} does not use {short!r} yet{hint}"
+        terminal.print_message(f"{problem}; devices get it when you deploy a workload that does")
     elif per != _current_per(fleet, full):
         advice = f'deploy it with {short} = {{ per = "{per}" }} under [secret]'
         terminal.print_message(f"warning: {owner} still uses the fleet-wide value; {advice}")

@@ -55,3 +55,9 @@ def test_a_misspelt_secret_gets_a_suggestion(site, tmp_path):
     site.hub.submit(builders.deployment("shop", workloads=(db(secrets={"passwd": "/pw"}),)))
     assert site.run("secret set shop/paswd --from-file value") == 0
     assert "'passwd'" in site.err
+
+
+def test_a_new_secret_with_a_related_name_gets_no_suggestion(site):
+    site.hub.submit(builders.deployment("shop", workloads=(db(secrets={"db-password": "/pw"}),)))
+    assert site.run("secret generate shop/api-password") == 0
+    assert "db-password" not in site.err
