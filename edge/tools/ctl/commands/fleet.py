@@ -3,12 +3,18 @@
 import os
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
 from edge.documents import Scope
 from edge.errors import EdgeError
+from edge.tools.ctl.commands.shared.encryption_options import (
+    EncryptionLabels,
+    encryption_options,
+    format_options,
+)
 from edge.tools.ctl.fleet import creation, trust_chain
 from edge.tools.ctl.fleet.creation import NewFleetSettings
 from edge.tools.ctl.fleet.fleet import open_fleet
@@ -49,6 +55,7 @@ def fleet() -> None:
 @click.option(
     "--uses", type=click.IntRange(1), default=1, help="How many devices may join (default: 1)."
 )
+@encryption_options
 @global_options
 def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     opts: GlobalOptions,
@@ -61,6 +68,7 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     fingerprint: str | None,
     site: str | None,
     uses: int,
+    encryption: EncryptionLabels,
 ) -> None:
     """Create fleet NAME, with a root key and an operator key.
 
@@ -72,6 +80,8 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
         raise click.UsageError(
             "--hub and --fingerprint must be used together, and --site needs both"
         )
+    if encryption and not site:
+        raise click.UsageError("--encrypt needs --site, because it applies only to that join token")
     if hub and opts.is_json:
         raise click.UsageError("-o json cannot be combined with --hub")
     context = opts.context or name
@@ -95,7 +105,8 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     has_typed = not (no_passphrase or opts.is_json or os.environ.get(PASSPHRASE_VARIABLE))
     with keys.reuse_passphrase(passphrase):
         if hub and fingerprint:
-            _connect_hub(context, hub, fingerprint, site, uses)
+            token_options = ("--uses", str(uses), *format_options(encryption))
+            _connect_hub(context, hub, fingerprint, site, token_options)
         if not (has_typed and _offer_recovery_file(context)):
             command = "edgectl fleet recovery-file FILE"
             terminal.print_message(f"to survive the loss of this machine, run: {command}")
@@ -106,7 +117,9 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     opts.print_result(summary, created.anchor)
 
 
-def _connect_hub(context: str, hub: str, fingerprint: str, site: str | None, uses: int) -> None:
+def _connect_hub(
+    context: str, hub: str, fingerprint: str, site: str | None, token_options: Sequence[str]
+) -> None:
     """Add the hub to the new fleet, and print a join command if a site is given."""
     at = ("--context", context)
     next_command = "hub adopt"
@@ -114,7 +127,7 @@ def _connect_hub(context: str, hub: str, fingerprint: str, site: str | None, use
         adopt.main([hub, "--fingerprint", fingerprint, *at], standalone_mode=False)
         next_command = "token create"
         if site:
-            arguments = ("--site", site, "--uses", str(uses), "--print-join-command")
+            arguments = ("--site", site, *token_options, "--print-join-command")
             create.main([*arguments, *at], standalone_mode=False)
     except EdgeError:
         terminal.print_message(f"the fleet was created; continue with `edgectl {next_command}`")

@@ -85,6 +85,17 @@ def _build_labels(choice: _Choice) -> EncryptionLabels:
     return None if choice.encrypt is None else {}
 
 
+def format_options(encryption: EncryptionLabels) -> Iterator[str]:
+    """Yield the options that pass a choice on to another command."""
+    if encryption is None:
+        return
+    yield "--encrypt" if encryption else "--no-encrypt"
+    if neighbour := encryption.get(UNLOCK_NEIGHBOUR_LABEL):
+        yield "--boot-offline" if neighbour == ANY_NEIGHBOUR else f"--boot-offline-with={neighbour}"
+    if unlocks_from_anywhere(encryption):
+        yield "--unlock-from-anywhere"
+
+
 def check_choice(fleet: Fleet, encryption: EncryptionLabels, sites: Collection[str]) -> None:
     """Raise unless new devices at ``sites`` can get this choice; print what it gives up."""
     if encryption is None:
