@@ -1,6 +1,6 @@
 """Reads the weaker copy in a stored revision: the same revision, as Tutti 0.2.0 could run it.
 
-Only revisions that `edgectl` 0.3.0 signed contain one (docs/adr/0021-compatible-copy.md).
+Only revisions that `edgectl` 0.3.0 signed contain one (docs/internals/stored-state.md).
 """
 
 from msgspec.structs import replace
