@@ -32,7 +32,7 @@ RECENT_SECONDS = 30.0
 FIRST_SYNC_SECONDS = 10.0
 """From the stop on the source of a move until the target has synced; less than any ``max_lag``."""
 NEW_COPY_SECONDS = 12.0
-"""From the end of a needless takeover until the winner has a copy (concepts/replication.md)."""
+"""From the end of a needless takeover until the winner has a copy (reference/known-issues.md)."""
 DOCUMENT_SYNC_SECONDS = 90.0
 """For a device to notice the loss of its uplink, and fetch the site's plan from a neighbour."""
 LASTING_SECONDS = 120.0
