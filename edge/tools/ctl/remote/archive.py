@@ -173,11 +173,21 @@ def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
             checked: set[str] = set()
             for member in _rooted_members(archive):
                 yield from _write(archive, member, target, batch, checked)
+            _require_end_marker(archive)
     except tarfile.TarError as error:
         raise WireError(f"cannot read the archive from the device: {error}") from error
     except OSError as error:
         problem = f"cannot write {error.filename or target}: {error.strerror or error}"
         raise ConfigError(problem) from error
+
+
+def _require_end_marker(archive: tarfile.TarFile) -> None:
+    """Raise unless the second block of the end marker follows the last entry.
+
+    `tarfile` stops silently at a missing or damaged header, and has read the first block instead.
+    """
+    if archive.fileobj.read(tarfile.BLOCKSIZE) != bytes(tarfile.BLOCKSIZE):
+        raise tarfile.ReadError("it is incomplete, so some files are missing; copy again")
 
 
 def unpack_complete(stream: ByteStream, target: Path) -> list[str]:

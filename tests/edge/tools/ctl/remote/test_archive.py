@@ -204,6 +204,19 @@ def test_truncated_archive_is_not_saved_even_if_the_call_succeeds(tmp_path, leng
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.parametrize("length", [512, 700, 1024, 1536, 2048])
+def test_truncated_archive_is_not_unpacked_even_if_the_call_succeeds(tmp_path, length):
+    whole = packed(*((name, tarfile.DIRTYPE, "") for name in ("a", "a/b", "a/c")))
+    with pytest.raises(WireError):
+        unpack(chunked(whole.take()[:length]), tmp_path / "copy")
+
+
+def test_a_damaged_header_does_not_end_an_archive_silently(tmp_path):
+    whole = packed(("a", tarfile.DIRTYPE, ""), ("a/b", tarfile.REGTYPE, "")).take()
+    with pytest.raises(WireError):
+        unpack(LoopbackStream(whole.replace(b"a/b", b"a/x")), tmp_path / "copy")
+
+
 def test_output_of_a_call_that_fails_at_its_end_cannot_be_restored(tmp_path):
     class Failing(LoopbackStream):
         def take(self):
