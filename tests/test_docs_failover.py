@@ -8,7 +8,8 @@ import msgspec
 import pytest
 
 from edge.model import Workload
-from node.lease.protocol import LeaseDenied, LeaseGranted, LeaseHolder, LeaseRequest, Voter
+from node.lease.holder import LeaseHolder
+from node.lease.protocol import LeaseDenied, LeaseGranted, LeaseRequest, Voter
 from tests.claims import check
 from tests.support import manual
 

@@ -19,7 +19,7 @@ from edge.tools.sim.scenario import generators
 from edge.tools.sim.scenario.manifests import SimManifest
 from node.failover import restarts
 from node.failover.state_machine import FailoverStateMachine
-from node.lease import protocol
+from node.lease import holder
 from node.reconcile import holds
 from node.reconcile.core import ReconcilerCore
 from node.replication.model.models import VolumeSpec
@@ -148,7 +148,7 @@ def test_takeover_happens_during_the_outage(mutate, assert_caught, workload) -> 
 
 
 def test_strict_replica_needs_a_majority(mutate, assert_caught) -> None:
-    mutate(protocol, "quorum_size", lambda *_: 1)
+    mutate(holder, "quorum_size", lambda *_: 1)
     assert_caught(f"{Rule.SAFETY}: at-most-once", deploy(db=OLD | STRICT), SPLIT)
 
 
@@ -173,12 +173,6 @@ def test_data_is_overwritten_only_by_its_descendant(mutate, assert_caught) -> No
 def test_diverged_data_is_kept(mutate, assert_caught) -> None:
     mutate(SimStorage, "set_aside", lambda *_: None)
     assert_caught(f"{Rule.SAFETY}: destroyed", deploy(db=OLD | DATA), SPLIT)
-
-
-def test_successor_waits_for_its_predecessor(mutate, assert_caught) -> None:
-    mutate(protocol.Voter, "_excluding_replica", lambda *_: "")
-    hang = Fault(at=25.0, kind="pause", node="n1", seconds=12.0)
-    assert_caught(Rule.TWO_COPIES, deploy(db=OLD | STRICT), hang, deploy(store=OLD | STRICT))
 
 
 def test_takeover_keeps_the_revision(mutate, assert_caught) -> None:

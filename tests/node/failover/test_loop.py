@@ -16,6 +16,7 @@ from node.failover.loop import IDLE_POLL_INTERVAL, STEADY_POLL_INTERVAL, Failove
 from node.failover.owners import ReplicaOwner
 from node.failover.state_store import STATE_FILE
 from node.lease import protocol
+from node.lease.holder import RESEND_INTERVAL
 from node.lease.protocol import LeaseGranted, LeaseRequest
 from tests.support import agents, failover_loop
 from tests.support import builders as a
@@ -276,7 +277,7 @@ async def test_granted_lease_postpones_the_next_wakeup(
     assert isinstance(request, LeaseRequest)
     report = protocol.encode(protocol.LeaseReport(site.failover.voter.survey.number, 0.0))
     site.receive([(N2.id, report), ("d-3", report)])
-    assert wakes_within(site) <= protocol.RESEND_INTERVAL
+    assert wakes_within(site) <= RESEND_INTERVAL
     site.receive([(N2.id, protocol.encode(LeaseGranted(SLOT, request.term, request.round)))])
     assert wakes_within(site) > 2.0
     working.cancel()

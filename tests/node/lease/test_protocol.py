@@ -11,15 +11,9 @@ from edge.documents import Voters
 from edge.names import Slot
 from node.lease import protocol
 from node.lease.copy_notes import CopyNote
+from node.lease.holder import CLOCK_DRIFT_MARGIN, DENIED_RETRY_DELAY, RESEND_INTERVAL, LeaseHolder
 from node.lease.manager import DesiredLease, LeaseManager
-from node.lease.protocol import (
-    LeaseDenied,
-    LeaseGranted,
-    LeaseHolder,
-    LeaseReleased,
-    LeaseRequest,
-    Voter,
-)
+from node.lease.protocol import LeaseDenied, LeaseGranted, LeaseReleased, LeaseRequest, Voter
 
 SLOT = Slot("recorder/recorder.1")
 LEASE = 8.0
@@ -161,9 +155,9 @@ def denied(left: float) -> float:
 
 
 def test_denied_holder_retries_when_the_promise_ends_or_after_a_second() -> None:
-    assert denied(0.3) == pytest.approx(0.3 + protocol.CLOCK_DRIFT_MARGIN)
-    assert denied(30.0) == protocol.DENIED_RETRY_DELAY
-    assert denied(0.0) == protocol.DENIED_RETRY_DELAY
+    assert denied(0.3) == pytest.approx(0.3 + CLOCK_DRIFT_MARGIN)
+    assert denied(30.0) == DENIED_RETRY_DELAY
+    assert denied(0.0) == DENIED_RETRY_DELAY
 
 
 def test_late_release_does_not_cancel_a_newer_promise() -> None:
@@ -229,7 +223,7 @@ def test_unanswered_renewal_asks_all_voters() -> None:
     renewed(holder, 100.0, VOTERS)
     assert holder.next_request(1, 102.6) is not None
     assert len(holder.voters_to_ask(VOTERS)) == 1
-    assert holder.next_request(1, 102.6 + protocol.RESEND_INTERVAL) is not None
+    assert holder.next_request(1, 102.6 + RESEND_INTERVAL) is not None
     assert holder.voters_to_ask(VOTERS) == ["d-b", "d-v"]
 
 
@@ -250,7 +244,7 @@ def test_failed_round_is_released_once() -> None:
     assert holder.release_votes_of_lost_round() == LeaseReleased(SLOT, 1, sent.round)
     assert holder.release_votes_of_lost_round() is None
     assert holder.next_request(1, 10.5) is None
-    assert holder.next_request(1, 10.0 + protocol.DENIED_RETRY_DELAY) is not None
+    assert holder.next_request(1, 10.0 + DENIED_RETRY_DELAY) is not None
 
 
 def test_unwanted_lease_has_no_deadline() -> None:

@@ -15,7 +15,8 @@ from edge.tools.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from netmesh.view import MeshView, Peer
 from node.desired.site_config import MovableReplica
 from node.failover import takeover_order
-from node.lease.protocol import LeaseGranted, LeaseHolder
+from node.lease.holder import LeaseHolder
+from node.lease.protocol import LeaseGranted
 from tests.support import builders as a
 from tests.support.call_count import count_calls
 from tests.support.deploy_plans import failover_input, node
