@@ -131,8 +131,8 @@ def mirror(opts: GlobalOptions, *, host: str, place: str | None, is_removal: boo
     """Pull images from MIRROR before trying registry HOST, here and on all devices.
 
     MIRROR is a registry that serves the same images, such as cache.example:5000, optionally with a
-    path. It needs its own `edgectl registry login`. If MIRROR is down or lacks an image, HOST is
-    used. Manifests do not change.
+    path. If it needs a login, a private CA or plain HTTP, first run `edgectl registry login` for
+    it. If MIRROR is down or lacks an image, HOST is used. Manifests do not change.
     """
     if is_removal == bool(place):
         raise click.UsageError("name the mirror registry, or pass --remove")
