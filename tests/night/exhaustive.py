@@ -103,10 +103,16 @@ SIMULATION_PARTS = {
         ("sim-layout 400",),
         (*FAILOVER, *REPLICATION, "node/desired", "node/rollout", "hub/placement", "hub/rollouts"),
     ),
-    "sim-transitions": Part(
-        20,
-        "each simulated change with each fault at each step, and mutations of the invariants",
-        ("sim-transitions", "unit-long tests/sim/test_invariant_mutations.py"),
+    "sim-transitions-1": Part(
+        25,
+        "each simulated change with each fault at each step: half of the cases",
+        ("sim-transitions --shards 2 --shard 0",),
+        (*FAILOVER, *REPLICATION, "node/desired", "node/rollout", "hub/placement", "hub/rollouts"),
+    ),
+    "sim-transitions-2": Part(
+        30,
+        "the other half, and mutations of the invariants",
+        ("sim-transitions --shards 2 --shard 1", "unit-long tests/sim/test_invariant_mutations.py"),
         (*FAILOVER, *REPLICATION, "node/desired", "node/rollout", "hub/placement", "hub/rollouts"),
     ),
     "sim-unattended": Part(
