@@ -7,15 +7,22 @@
 
 This authenticates both sides and gives forward secrecy. The device's ephemeral key is
 also the command's nonce: it is valid for one command, and only for minutes.
+
+A thief can read the signing key of an encrypted device. While such a device is unlocked, it
+therefore appends a proof of its ``seal`` key to the introduction.
 """
+
+lazy import hmac
 
 from edge import envelope, sealing
 from edge.errors import TrustError
 from edge.remote.frames import CALL_ID_BYTES
-from edge.sealing import PairKey, Signer
+from edge.sealing import OpeningKey, PairKey, Signer
 
 KEY_BYTES = 32
 SIGNATURE_BYTES = 64
+DEVICE_HELLO_BYTES = KEY_BYTES + SIGNATURE_BYTES
+"""The length of an introduction without the proof of a ``seal`` key."""
 DEVICE_HELLO_PAYLOAD_TYPE = f"{envelope.TYPE_PREFIX}introduction.v1"
 """The payload type that a device signs in a remote call's handshake.
 
@@ -63,13 +70,26 @@ def verify_device_hello(call: bytes, own_key: EphemeralKey, content: bytes, devi
     """Return the device's ephemeral key; raise `TrustError` if it is forged."""
     peer_key = sealing.to_text(content[:KEY_BYTES])
     signature = sealing.to_text(content[KEY_BYTES:])
-    is_complete = len(content) == KEY_BYTES + SIGNATURE_BYTES
+    is_complete = len(content) == DEVICE_HELLO_BYTES
     signed = _transcript(call, own_key.public, peer_key)
     if not is_complete or not sealing.is_signed(device, signed, signature):
         raise TrustError(
             "wrong-device", "cannot call the device: the response is not signed by its key"
         )
     return peer_key
+
+
+def encode_seal_proof(call: bytes, peer_key: str, own_key: EphemeralKey, seal: OpeningKey) -> bytes:
+    """Return what an unlocked encrypted device appends to its handshake reply."""
+    return seal.pair_key(peer_key).derive(_transcript(call, peer_key, own_key.public))
+
+
+def is_seal_proof(
+    call: bytes, own_key: EphemeralKey, peer_key: str, proof: bytes, seal: str
+) -> bool:
+    """Return whether the holder of the key ``seal`` has chosen ``peer_key`` for this call."""
+    expected = own_key.shared_key(seal).derive(_transcript(call, own_key.public, peer_key))
+    return hmac.compare_digest(expected, proof)
 
 
 def _transcript(call: bytes, operator: str, device: str) -> bytes:

@@ -112,8 +112,11 @@ class CallDispatcher(OptionalService):
             raise TrustError("too-many", "cannot accept the remote call: rate limit exceeded")
         operator = handshake.decode_operator_hello(frame.content[: handshake.KEY_BYTES])
         ephemeral = EphemeralKey(os.urandom(handshake.KEY_BYTES))
-        signer = self.context.agent.device.identity.sign
-        content = handshake.encode_device_hello(frame.call, operator, ephemeral, signer)
+        device = self.context.agent.device
+        keys = device.identity
+        content = handshake.encode_device_hello(frame.call, operator, ephemeral, keys.sign)
+        if device.is_encrypted and not device.is_locked:
+            content += handshake.encode_seal_proof(frame.call, operator, ephemeral, keys.seal)
         while len(self.pending) >= MAX_PENDING_HANDSHAKES:
             del self.pending[next(iter(self.pending))]
         self.pending[frame.call] = PendingCall(

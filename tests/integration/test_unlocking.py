@@ -151,8 +151,15 @@ def test_a_device_that_reaches_its_neighbours_through_the_broker_needs_an_operat
 
     wait(has_alert, "the alert names the new address", within=TIMEOUT, every=2)
     assert not site.has_key("n1")
+    command = ("exec", "till/web@n1", "--", "cat", "/d/sales")
+    assert "cannot prove its identity" in site.lab.edgectl(*command, code=1).stderr
     site.lab.edgectl("node", "unlock", "n1", "--address", ELSEWHERE)
     site.wait_for("n1", is_locked=False, has_hub=True, last_address=ELSEWHERE)
+
+    def can_exec() -> bool:
+        return MARKER.decode() in site.lab.edgectl(*command, code=None).stdout
+
+    wait(can_exec, "exec works on the unlocked device", within=TIMEOUT, every=1)
 
 
 def test_the_hub_alone_unlocks_a_device_with_a_damaged_slot_file_and_a_wrong_clock(site):

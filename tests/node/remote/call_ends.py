@@ -47,7 +47,7 @@ def _cancel_drain(_container):
 class FakeDevice:
     """A device with a fake runtime; records the frames that it publishes."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, voucher=None):
         (folder / "anchor").write_text(f"shop {a.empty_ledger().anchor}\n")
         self.keys = identity.create(folder / "keys.json", os.urandom)
         settings = Settings(state=folder)
@@ -62,7 +62,7 @@ class FakeDevice:
             keys=self.keys.public,
         )
         signed = documents.sign(member, a.JOIN, self.keys.sign)
-        for each in (a.signed(a.trusted()), a.signed(a.voucher()), signed):
+        for each in (a.signed(a.trusted()), a.signed(voucher or a.voucher()), signed):
             verdict = a.trust.judge(each, device.ledger, a.NOW)
             device.ledger.record(verdict)
         log = journal.load(folder / "events")

@@ -101,5 +101,7 @@ def _events_advice(name: str) -> str:
 def _is_temporary(error: EdgeError) -> bool:
     if isinstance(error, RequestError):
         return error.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    if isinstance(error, call_client.DeviceLocked):  # it has rebooted during the trial
+        return True
     has_lost_frames = isinstance(error, WireError)  # the device reconnected during the call
     return has_lost_frames or exit_code_for(error) in CONNECTION_ERRORS

@@ -11,13 +11,14 @@ import msgspec
 
 from edge.api.nodes import ReplicaRow
 from edge.documents import Command, Member
+from edge.encryption.labels import is_encrypted
 from edge.events import audit
 from edge.model import Value
 from edge.names import deployment_of
 from edge.remote import frames, handshake, support
 from edge.remote.bodies import VolumeRequest
 from edge.remote.channel import RemoteCallChannel
-from edge.remote.handshake import KEY_BYTES, EphemeralKey
+from edge.remote.handshake import DEVICE_HELLO_BYTES, KEY_BYTES, EphemeralKey
 from edge.tools.ctl.fleet import rejections
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
@@ -27,6 +28,13 @@ lazy from edge.tools.ctl.remote import encrypted_volumes
 HANDSHAKE_TIMEOUT = 15.0
 """Seconds to wait for a device's handshake, which takes about 1 s over a mobile network."""
 VOLUME_WRITING_CALLS = frozenset({"volume-import", "volume-in", "volume-restore"})
+LOCKED_DEVICE_CALLS = frozenset(
+    {"describe", "journal", "reboot", "unlock", "unlock-request", "wipe"}
+)
+"""The calls for an encrypted device that has not proved its ``seal`` key, and so may be a thief's.
+
+They send no data and no password, unlike ``ssh`` and ``network-trial``.
+"""
 _COPY_CONTINUES = "the device may have copied all files, some or none; check them, or copy again"
 IF_INTERRUPTED = frozendict(
     {
@@ -56,6 +64,15 @@ class DeviceUnreachable(CommandExit):
         super().__init__(ExitCode.UNREACHABLE, problem)
 
 
+class DeviceLocked(CommandExit):
+    """An encrypted device did not prove that it is unlocked, so it has received no command."""
+
+    def __init__(self, node: str) -> None:
+        problem = f"cannot connect to {node}: it is locked, or cannot prove its identity"
+        advice = f"if it has not been stolen, run `edgectl node unlock {node}`"
+        super().__init__(ExitCode.FAILURE, f"{problem}; {advice}")
+
+
 def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     """Open a remote call (exec, logs…) to a device and return its byte stream, or raise.
 
@@ -70,15 +87,21 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
         encrypted_volumes.check_upload(fleet, member, body)
     ephemeral = EphemeralKey(os.urandom(KEY_BYTES))
     transport = _new_transport(fleet, node)
+    call = transport.call
     try:
         answer = shake_hands(fleet, transport, ephemeral, *audit.summarise_call(name, arguments))
+        hello = answer[:DEVICE_HELLO_BYTES]
+        device_key = handshake.verify_device_hello(call, ephemeral, hello, member.keys.sign)
+        if name not in LOCKED_DEVICE_CALLS and is_encrypted(fleet.ledger.labels_of(member.device)):
+            proof = answer[DEVICE_HELLO_BYTES:]
+            if not handshake.is_seal_proof(call, ephemeral, device_key, proof, member.keys.seal):
+                raise DeviceLocked(node)
     except CommandExit as error:
         transport.close_sender()
         transport.close_receiver()
         if error.code == ExitCode.UNREACHABLE:
             raise DeviceUnreachable(str(error)) from error
         raise
-    device_key = handshake.verify_device_hello(transport.call, ephemeral, answer, member.keys.sign)
     command = Command(
         fleet=fleet.context.fleet,
         device=member.device,
