@@ -11,6 +11,8 @@ from edge.encryption.labels import encryption_labels
 from edge.remote import frames, handshake
 from edge.remote.bodies import RestartRequest
 from edge.remote.handshake import DEVICE_HELLO_BYTES, EphemeralKey
+from edge.remote.network import NetworkProgress, NetworkRequest
+from edge.tools.ctl.actions import network_trials
 from edge.tools.ctl.remote import call_client
 from edge.tools.ctl.remote.call_client import LOCKED_DEVICE_CALLS, DeviceLocked
 from node.remote.handlers import HANDLERS
@@ -127,3 +129,18 @@ def test_a_proof_holds_only_for_its_call_and_both_ephemeral_keys():
     assert not handshake.is_seal_proof(call, operator, other.public, proof, seal.public)
     assert not handshake.is_seal_proof(call, other, device.public, proof, seal.public)
     assert not handshake.is_seal_proof(b"1" * 16, operator, device.public, proof, seal.public)
+
+
+def test_a_network_trial_waits_for_a_device_that_has_rebooted_and_is_locked(monkeypatch):
+    def open_call(*_):
+        if not attempts:
+            attempts.append("locked")
+            raise DeviceLocked("n1")
+
+    attempts = []
+    reverted = NetworkProgress(state="reverted")
+    monkeypatch.setattr(call_client, "open_call", open_call)
+    monkeypatch.setattr(network_trials, "read_progress", lambda *_: [reverted])
+    monkeypatch.setattr(network_trials, "RETRY_INTERVAL", 0)
+    request = NetworkRequest(id="0" * 16, timeout=60)
+    assert network_trials._confirm_trial(None, "n1", request) == reverted  # noqa: SLF001
