@@ -2,7 +2,7 @@
 
 An unchanged response has the same ETag; a request with ``wait`` is answered when it
 changes. Rendering a response walks the whole fleet, so all long polls together use at
-most a tenth of the time, however often devices report.
+most a tenth of the time on average, however often devices report.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Callable
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, field
 
 from edge.api.inventory import InventoryPage
 from edge.api.nodes import Nodes
@@ -29,6 +29,10 @@ PAUSE_TO_RENDER_TIME_RATIO = 10.0
 """The pause after building a response, as a multiple of the time that building it took."""
 SLEEP_MAX_SECONDS = 1.0
 """The longest single sleep of a long poll, so that the hub can shut down within two seconds."""
+QUIET_SECONDS = 0.05
+"""A burst of changes, such as the reports after a deploy, has ended after this much silence."""
+EARLY_MAX_SECONDS = 1.0
+"""How much of its pause a long poll may skip when a burst ends. Later polls pause that longer."""
 RENDER_WAIT_MAX_SECONDS = 3.0
 """The longest that a long poll waits for its turn to build a response, in seconds.
 
@@ -86,6 +90,8 @@ class LongPoller(Struct, kw_only=True):
     """Seconds to pause between building two responses; proportional to the last one's duration."""
     _next_at: float = 0.0
     """Event loop time at which the next long poll may build its response."""
+    _outdated: asyncio.Event = field(default_factory=asyncio.Event)
+    """Is set once the fleet has changed since the last response was built."""
 
     async def wait_for_change(
         self, render: Callable[[], object], etag: str, wait: float
@@ -100,6 +106,7 @@ class LongPoller(Struct, kw_only=True):
             if etag:
                 await self._wait_for_turn()
             latest = self.changes.next_change_event()
+            self._outdated = latest
             began = loop.time()
             result = encode_with_etag(render())
             self._pause = (loop.time() - began) * PAUSE_TO_RENDER_TIME_RATIO
@@ -113,8 +120,10 @@ class LongPoller(Struct, kw_only=True):
         begins_at = min(max(clock(), self._next_at), clock() + RENDER_WAIT_MAX_SECONDS)
         self._next_at = begins_at + self._pause
         while not self.is_closing:
-            await asyncio.sleep(min(begins_at - clock(), SLEEP_MAX_SECONDS))
-            if clock() >= begins_at:
+            change = self.changes.next_change_event()
+            await asyncio.sleep(min(begins_at - clock(), QUIET_SECONDS))
+            has_burst_ended = self._outdated.is_set() and not change.is_set()
+            if begins_at - clock() <= (EARLY_MAX_SECONDS if has_burst_ended else 0.0):
                 return
 
     async def sleep_until_change(self, latest: asyncio.Event, ends_at: float) -> bool:

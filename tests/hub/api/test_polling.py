@@ -84,6 +84,25 @@ async def test_pauses_between_slow_renders() -> None:
     assert third < 0.1
 
 
+async def test_the_end_of_a_burst_cuts_a_pause_short_and_later_polls_make_up_for_it() -> None:
+    changes = ChangeNotifier()
+    poll = LongPoller(changes=changes)
+    renders: list[tuple[float, float]] = []
+
+    def render() -> int:
+        began = time.monotonic()
+        time.sleep(0.05)
+        renders.append((began, time.monotonic()))
+        return len(renders)
+
+    for _ in range(5):
+        await poll.wait_for_change(render, '"other"', 60.0)
+        changes.notify()
+    (began, ended), (second, _), *_, (last, _) = renders
+    assert second - ended < (ended - began) * polling.PAUSE_TO_RENDER_TIME_RATIO
+    assert last - began >= 4 * 0.05 * polling.PAUSE_TO_RENDER_TIME_RATIO - polling.EARLY_MAX_SECONDS
+
+
 def count_snapshots(*request: tuple[str, float]) -> int:
     """Return how many snapshots are taken for these requests to a three-page list."""
     renders = itertools.count()
