@@ -48,8 +48,10 @@ TMPFS_MIN_BYTES = 4 * 2**30  # the unit tests write about 1 GiB
 # A lab of three devices boots in 15 s; a machine twice as slow must still pass.
 INTEGRATION_TIMEOUT = 300
 
-# No deadline per example: the machine may be busy with other tests.
-hypothesis.settings.register_profile("here", deadline=None, print_blob=True)
+# No deadline per example, or for generating it: the machine may be busy with other tests.
+hypothesis.settings.register_profile(
+    "here", deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow], print_blob=True
+)
 # CI tries the same examples each time, so a failure is caused by the change.
 # `./dev night` tries a hundred new ones.
 hypothesis.settings.register_profile(
