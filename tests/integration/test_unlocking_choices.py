@@ -3,7 +3,6 @@
 The tests share a lab, and run in order. n1 is a plain device at another site, for comparison.
 """
 
-import statistics
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -95,7 +94,7 @@ def test_a_site_boots_without_the_hub_and_moves_nothing(site):
         print(f"plain {plain:.1f} s, encrypted {max(seconds.values()):.1f} s", flush=True)
     assert not any(site.events(each, "takeover") for each in SITE)
     assert not any("diverged" in text for each in SITE for text in site.events(each, "replication"))
-    assert statistics.median(delays) <= DELAY_MAX
+    assert max(delays) <= DELAY_MAX
 
 
 def test_two_returning_devices_fail_over_the_third(site):
