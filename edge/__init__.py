@@ -6,4 +6,4 @@ The shared core has the documents, trust, placement and protocols. It imports no
 The modules directly in this package are public (docs/compatibility.md).
 """
 
-__version__ = "0.7.0.dev0"
+__version__ = "0.7.0"
