@@ -156,6 +156,7 @@ class UpdatePermitExchange(Struct, kw_only=True):
             is_exempt=(is_outdated and (is_left_to_hub or lacks_port)) or self._is_exempt(place),
             is_broken=is_broken,
             is_waiting=any(each.state == "waiting" for each in statuses),
+            is_stopped=any(map(conditions.is_stopped, statuses)),
             is_colocated=newest is not None and newest.together,
         )
 

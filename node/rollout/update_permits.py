@@ -9,6 +9,7 @@ granted replica counts as down until it is healthy at the new revision.
 - A job counts as down only while it has a grant. So does a replica that may be down because of a
   dependency. Otherwise either could block the update that repairs it. If it keeps failing, it does
   not count at all.
+- A replica that an operator has stopped does not count, and loses its grant.
 - A failing replica does not block the rollback of its co-located workloads, because the group is
   already down.
 - A replica that fails on an older revision does not count while the hub steers the rollout.
@@ -21,6 +22,7 @@ granted replica counts as down until it is healthy at the new revision.
 Not every change needs a permit:
 
 - A revision that failed here is not serving, so it is replaced at once.
+- A replica that an operator has stopped is not serving either.
 - A start-first update stops nothing until the new replica is healthy.
 - A job's update stops nothing, because a running attempt finishes in its old revision.
 - A rollback may have to stop the newer revision first (`node.reconcile.next_step`), so it
@@ -75,6 +77,8 @@ class LocalReplica(Struct, frozen=True, kw_only=True):
     """Whether the replica is a service that fails at the revision that it should run."""
     is_waiting: bool = False
     """Whether something keeps the replica from starting, such as the restore of its data."""
+    is_stopped: bool = False
+    """Whether an operator has stopped the replica, so that it cannot become healthy."""
     is_colocated: bool = False
     """Whether its deployment sets ``together``."""
 
@@ -200,7 +204,7 @@ class UpdatePermits(Struct, kw_only=True):
             grant = replace(grant, version=wanted)
         if grant.is_used:
             is_late = now - grant.at >= _timeout(replica.deployment, inputs)
-            return None if replica.is_up_to_date or is_late else grant
+            return None if replica.is_up_to_date or replica.is_stopped or is_late else grant
         if self._wants.get(slot) != grant.version:
             return None
         if now - grant.at < UNUSED_PERMIT_TTL:
@@ -274,6 +278,8 @@ class UpdatePermits(Struct, kw_only=True):
         )
 
     def _counts_if_down(self, slot: Slot, replica: LocalReplica) -> bool:
+        if replica.is_stopped:
+            return False
         return not replica.is_exempt or (slot in self._granted and not replica.is_broken)
 
     def _is_rollback_of_broken_group(

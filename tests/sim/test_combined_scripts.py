@@ -143,8 +143,11 @@ def test_leave_data_cancels_the_return_of_a_failed_move() -> None:
 
 
 @pytest.mark.long
-def test_reused_name_does_not_alternate_between_two_revisions() -> None:
-    name = "reused-name-falls-back-to-revision-with-volume"
+@pytest.mark.parametrize(
+    "name",
+    ["reused-name-falls-back-to-revision-with-volume", "deploy-ends-the-stop-of-a-dependant"],
+)
+def test_replica_does_not_alternate_between_two_revisions(name: str) -> None:
     with scenario.started(script.load_stored(name)) as run:
         kernel = run.simulation.run_for(2).kernel
         before = kernel.events

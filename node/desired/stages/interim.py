@@ -23,7 +23,9 @@ class ProposedUpdate(Struct, frozen=True, kw_only=True):
     replica: ResolvedReplica
     interim: ReplicaRevision
     is_stopped: bool = False
-    """Whether an operator has stopped the replica."""
+    """Whether an operator has stopped the replica at its present revision."""
+    stays_stopped: bool = False
+    """Whether it is stopped at the chosen revision too. A deploy can end a stop order."""
     has_failed_dependency: bool = False
     """Whether a dependency has failed in the chosen revision."""
 
@@ -40,15 +42,21 @@ def choose_interim_revisions(
 
 def _propose_update(replica: ResolvedReplica, inputs: DesiredStateInput) -> ProposedUpdate:
     present = replica.present or replica.chosen
-    # A stopped replica waits for its dependencies when it starts, not at an old revision.
-    if any(each.stops(present.place.slot, present.place.version) for each in inputs.stops):
-        return ProposedUpdate(replica=replica, interim=present, is_stopped=True)
+    if _is_stopped(present, inputs):
+        stays_stopped = _is_stopped(replica.chosen, inputs)
+        return ProposedUpdate(
+            replica=replica, interim=present, is_stopped=True, stays_stopped=stays_stopped
+        )
     rollback = replica.rollback
     if rollback and _awaits_failed_dependency(replica.chosen, inputs):
         return ProposedUpdate(replica=replica, interim=rollback, has_failed_dependency=True)
     if rollback and _can_start_only_rollback(replica, inputs):
         return ProposedUpdate(replica=replica, interim=rollback)
     return ProposedUpdate(replica=replica, interim=present)
+
+
+def _is_stopped(revision: ReplicaRevision, inputs: DesiredStateInput) -> bool:
+    return any(each.stops(revision.place.slot, revision.version) for each in inputs.stops)
 
 
 def _awaits_failed_dependency(chosen: ReplicaRevision, inputs: DesiredStateInput) -> bool:

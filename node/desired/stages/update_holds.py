@@ -16,7 +16,7 @@ from edge.runs import dependencies
 from node.containers.replica import Blocker
 from node.desired import desired_replicas, leader_updates, restart_requests, update_order
 from node.desired.inputs import DesiredStateInput
-from node.desired.resolved import ReplicaRevision, ResolvedReplica
+from node.desired.resolved import ReplicaRevision
 from node.desired.restart_requests import PROBE_HOLD, RestartRequest
 from node.desired.stages.interim import ProposedUpdate
 from node.rollout.bake_time import BakeState
@@ -70,7 +70,7 @@ def hold_updates(
         stops_copy = _stops_copy(update, inputs)
         if hold is None and stops_copy:
             hold = _copies_hold(update, inputs)
-        if hold is None and _needs_permit(update.replica, inputs, stops_copy=stops_copy):
+        if hold is None and _needs_permit(update, inputs, stops_copy=stops_copy):
             decision.disruptive_updates[slot] = place
             hold = None if (slot, place.version) in inputs.site.permits else PERMIT_HOLD
         if hold:
@@ -103,7 +103,9 @@ def _find_hold(
     # Run-once jobs get no other hold, and their dependants would wait for them.
     if update.has_failed_dependency and update.replica.is_abandoned:
         return FAILED_NEED_HOLD
-    if update.is_stopped:
+    # A replica that stays stopped waits for its dependencies when it starts. One that the update
+    # starts must wait here, or `node.desired.stages.interim` would send it back at the next pass.
+    if update.stays_stopped:
         hold = update_order.port_hold(before, after, places)
     else:
         readiness = inputs.site.readiness
@@ -201,8 +203,11 @@ def _copies_hold(update: ProposedUpdate, inputs: DesiredStateInput) -> Blocker |
     )
 
 
-def _needs_permit(replica: ResolvedReplica, inputs: DesiredStateInput, *, stops_copy: bool) -> bool:
+def _needs_permit(update: ProposedUpdate, inputs: DesiredStateInput, *, stops_copy: bool) -> bool:
     """Return whether an update stops a replica and so counts against the disruption budget."""
+    replica = update.replica
+    if update.is_stopped:
+        return False
     if stops_copy or (replica.chosen.workload and replica.chosen.workload.leader):
         return stops_copy
     if replica.present is None or inputs.rollback_policy.is_unaffected(replica.chosen.place):

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import envelope
+from edge.documents.operator_signed import ALL_SITES
 from edge.model import Run
 from node.desired.agent import Agent
 from node.desired.observed import ObservedState
@@ -18,6 +19,7 @@ from tests.support.replicas import a_port
 folder = agents.folder
 __all__ = ["folder"]
 DB = a.workload("db")
+NEW_DB = a.workload("db", env={"BUILD": "2"})
 MIGRATE = a.workload("migrate", run=Run(), needs=("db",))
 API = a.workload("api", needs=("db", "migrate"))
 FAILED = {"state": "failed", "healthy": False}
@@ -114,3 +116,31 @@ def test_update_that_needs_only_a_start_follows_an_unhealthy_dependency(folder):
     deploy(node, 2, DB, api)
     assert observe(node, a.status("web/db.1", 2, state="pulling", healthy=False))["api"] == 1
     assert observe(node, a.status("web/db.1", 2, healthy=False))["api"] == 2
+
+
+def stop_api(node: Agent, until: int = 0) -> None:
+    """Stop ``api`` at all sites, until the deploy of a revision."""
+    order = a.site_stop(site=ALL_SITES, workloads=("api",), until=until)
+    assert node.receive(envelope.bundle([a.signed(order)]))
+
+
+def test_update_that_ends_a_stop_waits_for_dependencies_and_needs_no_permit(folder):
+    node = agent(folder, FailoverDecision())
+    api = replace(API, needs=("db",))
+    deploy(node, 1, DB, api)
+    stop_api(node, until=2)
+    deploy(node, 2, NEW_DB, api, rollout=a.rollout(order="stop-first"))
+    assert list(node.disruptive_updates) == ["web/db.1"]
+    node.site_decision = FailoverDecision(permits=frozenset({("web/db.1", 2)}))
+    node.recompute_desired_state()
+    assert observe(node, a.status("web/db.1", 2, healthy=False)) == {"db": 2, "api": 1}
+    assert observe(node, a.status("web/db.1", 2)) == {"db": 2, "api": 2}
+
+
+def test_replica_that_stays_stopped_is_updated_at_once(folder):
+    node = agent(folder, FailoverDecision())
+    api = replace(API, needs=("db",))
+    deploy(node, 1, DB, api)
+    stop_api(node)
+    deploy(node, 2, NEW_DB, api, rollout=a.rollout(order="stop-first"))
+    assert observe(node, a.status("web/db.1")) == {"db": 1, "api": 2}

@@ -253,3 +253,20 @@ def test_replica_that_cannot_start_is_updated_before_a_healthy_one() -> None:
     permits.set_pending_updates({API: NEW, WEB: NEW})
     inputs = permit_input({API: replica(), WEB: replica(serves=0)})
     assert permits.step(inputs, [], NOW).granted == {WEB: NEW}
+
+
+def test_stopped_replica_blocks_no_update_here_or_on_a_neighbour() -> None:
+    permits = new_permits()
+    replicas = {API: replica(serves=0, is_stopped=True), WEB: replica()}
+    assert own_intent(permits.step(permit_input(replicas), [], NOW).intents).down == 0
+    permits.set_pending_updates({WEB: NEW})
+    assert permits.step(permit_input(replicas), [], NOW + 1).granted == {WEB: NEW}
+
+
+def test_grant_ends_when_an_operator_stops_the_replica() -> None:
+    permits = new_permits()
+    permits.set_pending_updates({WEB: NEW})
+    assert permits.step(permit_input({WEB: replica()}), [], NOW).granted
+    permits.set_pending_updates({})
+    stopped = permit_input({WEB: replica(NEW, serves=0, is_stopped=True)})
+    assert not permits.step(stopped, [], NOW + 1).granted
