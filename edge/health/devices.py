@@ -9,7 +9,7 @@ from edge.health import encryption
 from edge.health.problems import HUB, Kind, Problem, Severity, Subject, device_subject
 from edge.health.rows import FleetRows
 from edge.model import WELL, DeviceProblem, sickness
-from edge.model.status import DUPLICATE_ADDRESS_PROBLEM, MTU_PROBLEM
+from edge.model.status import DUPLICATE_ADDRESS_PROBLEM, MTU_PROBLEM, NO_DIRECT_PATH_PROBLEM
 from edge.placement import disk_space
 from edge.status import report_texts
 from edge.upgrades.releases import REBOOTING_FEATURE
@@ -171,6 +171,8 @@ def check_faults(rows: FleetRows) -> Iterator[Problem]:
         for fault in report_texts.device_problems(row):
             if _has_own_check(row, fault) or _lan_fault_device(fault.kind):
                 continue
+            if fault.kind == NO_DIRECT_PATH_PROBLEM and row.state in DOWN_STATES:
+                continue  # switching the device off is the remedy
             kind = KIND_BY_FAULT.get(fault.kind, Kind.DEVICE_DEGRADED)
             yield Problem(
                 Kind.DEVICE_LIMITED if fault.is_limitation else kind,

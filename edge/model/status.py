@@ -173,6 +173,8 @@ class SystemInfo(Value, frozen=True):
 
 WIFI_PROBLEM = "wifi-link"
 """The kind of `DeviceProblem` of a device on Wi-Fi at a site without a failure timeout."""
+NO_DIRECT_PATH_PROBLEM = "no-direct-path"
+"""The kind of `DeviceProblem` of a device that exchanges only heartbeats with some neighbours."""
 MTU_PROBLEM = "mtu-black-hole"
 DUPLICATE_ADDRESS_PROBLEM = "duplicate-address"
 """These two kinds continue with ``:`` and a device's name, as its neighbours report them too."""

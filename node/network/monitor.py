@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from edge.documents import SiteNetwork
 from edge.model.sickness import Cause
-from edge.model.status import WIFI_PROBLEM
+from edge.model.status import NO_DIRECT_PATH_PROBLEM, WIFI_PROBLEM
 from edge.util import files
 from netmesh import netlink
 from node.containers import written_files
@@ -59,7 +59,7 @@ class NetworkMonitor(Struct, kw_only=True):
             await asyncio.sleep(CHECK_INTERVAL - self.clock() % CHECK_INTERVAL)
             await self.check_containers()
             self._check_forwarding()
-            self._check_paths()
+            self.check_paths()
             with suppress(OSError):  # the interfaces cannot be listed
                 self._check_wifi()
             self.relay_budget.check(self.agent.problems, self.relayed_bytes(), self.clock())
@@ -140,7 +140,7 @@ class NetworkMonitor(Struct, kw_only=True):
                 return
         self.agent.problems.resolve(WIFI_PROBLEM)
 
-    def _check_paths(self) -> None:
+    def check_paths(self) -> None:
         """Report the peers that only heartbeats reach.
 
         It is only a limitation if they were never reached directly: some sites span several LANs.
@@ -150,14 +150,22 @@ class NetworkMonitor(Struct, kw_only=True):
         self._indirect_since = {e.device: self._indirect_since.get(e.device, now) for e in indirect}
         peers = [e for e in indirect if now - self._indirect_since[e.device] >= INDIRECT_PERIOD_MIN]
         if not peers:
-            self.agent.problems.resolve("no-direct-path")
+            self.agent.problems.resolve(NO_DIRECT_PATH_PROBLEM)
             return
         names = ", ".join(sorted(each.name for each in peers))
+        is_limitation = not any(each.address for each in peers)
+        advice = (
+            "to restore published ports and the site's address,"
+            " repair the LAN or its firewalls, or switch the cut-off device off"
+        )
+        if is_limitation:
+            advice = "check the LAN and the firewalls between them, or give each LAN its own site"
         self.agent.problems.report(
-            "no-direct-path",
-            f"no direct path to {names}: service calls, image sharing and replication fail",
-            "check the LAN and the firewalls between them, or give each LAN its own site",
-            is_limitation=not any(each.address for each in peers),
+            NO_DIRECT_PATH_PROBLEM,
+            f"no direct path to {names}: published ports and the site's address may be down;"
+            " service calls, image sharing and replication fail, and nothing fails over",
+            advice,
+            is_limitation=is_limitation,
         )
 
     async def _check_tunnels(self) -> None:

@@ -5,8 +5,9 @@ from msgspec.structs import replace
 
 from edge import health
 from edge.api.nodes import DataStatusRow, ReplicaRow
-from edge.model import Health, conditions
+from edge.model import DeviceProblem, Health, conditions
 from edge.model.replication import Replicate
+from edge.model.status import NO_DIRECT_PATH_PROBLEM
 from edge.tools.ctl.fleet import overview
 from edge.upgrades.releases import REBOOTING_FEATURE
 from hub.alerts import detection, lifecycle, loop
@@ -258,3 +259,30 @@ def test_third_device_does_not_count_for_data_that_never_fails_over():
     site = Site("none")
     site.device("n3", "dead")
     assert not site.run(500, "redundancy-lost")
+
+
+def split_site():
+    site = Site()
+    fault = DeviceProblem(NO_DIRECT_PATH_PROBLEM, "no direct path", "repair the LAN")
+    for name in NODES:
+        site.device(name, problems=(fault,))
+    return site
+
+
+def test_lan_split_without_failover_fails_status_at_once_and_raises_one_alert():
+    site = split_site()
+    status = overview.summarise(site.rows, [])
+    assert (status.ok, status.next_steps) == (False, ("site home: repair the LAN",))
+    (alert,) = site.run(120, "device-degraded")
+    assert set(alert.subjects) == set(NODES)
+
+
+def test_lan_split_ends_when_the_cut_off_device_is_switched_off():
+    site = split_site()
+    site.run(120)
+    site.device("n1", problems=())
+    site.device("n2", problems=())
+    site.device("n3", "dead")
+    site.run(180)
+    assert not overview.summarise(site.rows, []).next_steps
+    assert "device-degraded" not in {each.kind for each in site.state.alerts.open}

@@ -1,13 +1,14 @@
-"""Which containers leave Podman's network once Tutti's network works."""
+"""Which containers leave Podman's network, and when a split of the LAN is reported."""
 
 import asyncio
 from types import SimpleNamespace
 
 import pytest
 
+from edge.model.status import NO_DIRECT_PATH_PROBLEM
 from node.desired.observed import ObservedState
 from node.device.problems import DeviceProblems
-from node.network.monitor import NetworkMonitor
+from node.network.monitor import INDIRECT_PERIOD_MIN, NetworkMonitor
 from tests.support.replicas import a_container, a_replica, a_workload
 
 
@@ -53,3 +54,26 @@ def test_container_with_data_stays_on_podmans_network(paths, is_recreated):
     (problem,) = agent.problems.current()
     assert not problem.is_limitation
     assert is_recreated or all(each in problem.advice for each in ("--recreate", *(paths or ())))
+
+
+@pytest.mark.parametrize("address", [("10.0.0.3", 7946), None])
+def test_lost_direct_path_is_a_fault_unless_there_never_was_one(address):
+    peer = SimpleNamespace(device="d3", name="n3", address=address)
+    problems = DeviceProblems()
+    monitor = NetworkMonitor(
+        agent=SimpleNamespace(problems=problems),
+        veths=None,
+        overlay=SimpleNamespace(indirect_peers=lambda: [peer]),
+        mesh=None,
+        relay_budget=None,
+        relayed_bytes=int,
+        clock=iter((0.0, INDIRECT_PERIOD_MIN)).__next__,
+        request_refresh=None,
+        request_replan=None,
+        list_written_files=None,
+    )
+    monitor.check_paths()
+    assert not problems.current()
+    monitor.check_paths()
+    (problem,) = problems.current()
+    assert (problem.kind, problem.is_limitation) == (NO_DIRECT_PATH_PROBLEM, address is None)

@@ -22,6 +22,7 @@ from edge.health.encryption import describe_lock
 from edge.health.recovery import failover_delay, is_original_lost
 from edge.health.sites import check_reachability
 from edge.model import conditions
+from edge.model.status import NO_DIRECT_PATH_PROBLEM
 from edge.status import rollout_status
 from edge.status.leadership import Leadership, read_leadership
 from edge.status.rollout_status import format_health
@@ -104,7 +105,7 @@ class Overview(Struct, frozen=True, kw_only=True):
     stopped_sites: tuple[StoppedSite, ...] = ()
     leaders: tuple[Leadership, ...] = ()
     next_steps: tuple[str, ...] = ()
-    """The remedy for each site that cannot write."""
+    """The remedy for each site that cannot write, or whose LAN is split."""
 
 
 def summarise(
@@ -170,9 +171,13 @@ def summarise(
     )
 
 
-def _next_steps(problems: Iterable[Problem]) -> tuple[str, ...]:
+def _next_steps(problems: Sequence[Problem]) -> tuple[str, ...]:
+    splits = {e.subject.site: e.advice for e in problems if e.code == NO_DIRECT_PATH_PROBLEM}
     outages = (each for each in problems if each.kind is Kind.WORKLOAD_NOT_READY)
-    return tuple(f"{each.subject.name}: {each.advice}" for each in outages)
+    return (
+        *(f"site {site}: {advice}" for site, advice in splits.items()),
+        *(f"{each.subject.name}: {each.advice}" for each in outages),
+    )
 
 
 def _held_sites(rows: FleetRows) -> Iterator[HeldSite]:
