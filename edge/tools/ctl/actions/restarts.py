@@ -32,12 +32,18 @@ def restart_replicas(
     if restart.unreachable and len(rows) == 1:
         raise restart.unreachable
     if restart.skipped:
-        slots = join_truncated(row.slot for row in rows if row in restart.skipped)
-        devices = join_truncated(sorted({row.node for row in restart.skipped}))
-        problem = f"did not restart {slots}; offline: {devices}"
-        raise CommandExit(
-            ExitCode.UNREACHABLE, f"{problem}; name those replicas once they are back"
-        )
+        skipped = [row for row in rows if row in restart.skipped]
+        raise CommandExit(ExitCode.UNREACHABLE, _describe_skipped(skipped, restart.attempted))
+
+
+def _describe_skipped(skipped: Sequence[ReplicaRow], attempted: Sequence[ReplicaRow]) -> str:
+    parts = []
+    if slots := join_truncated(row.slot for row in skipped if row in attempted):
+        parts.append(f"cannot confirm that {slots} restarted")
+    if slots := join_truncated(row.slot for row in skipped if row not in attempted):
+        parts.append(f"did not restart {slots}")
+    devices = join_truncated(sorted({row.node for row in skipped}))
+    return f"{'; '.join(parts)}; offline: {devices}; name those replicas once they are back"
 
 
 def _plan_stages(fleet: Fleet, rows: Iterable[ReplicaRow]) -> list[list[ReplicaQueue]]:
@@ -70,6 +76,8 @@ class _Restart:
 
     def __init__(self, fleet: Fleet, offline: set[str], *, recreate: bool) -> None:
         self.skipped: list[ReplicaRow] = []
+        self.attempted: list[ReplicaRow] = []
+        """The replicas whose first attempt has failed. They may have restarted all the same."""
         self.unreachable: call_client.DeviceUnreachable | None = None
         self._fleet = fleet
         self._offline = offline
@@ -113,6 +121,7 @@ class _Restart:
                 self._restart_next(queue)
         except EdgeError as error:
             halted.set()
+            self.attempted.append(queue[0])
             problem = without_advice(str(error))
             self._fleet.ui.print_message(f"warning: {queue[0].slot} needs another try: {problem}")
             return False

@@ -6,6 +6,7 @@ from collections import Counter
 import pytest
 
 from edge.errors import EdgeError
+from edge.tools.ctl.output.exits import CommandExit, ExitCode
 from edge.tools.ctl.remote import call_client
 from tests.support import builders, scripted_site
 
@@ -97,3 +98,21 @@ def test_a_replica_that_keeps_failing_ends_the_restart(site, restarts):
     restarts.failures["b@n1"] = 2
     assert site.run("restart shop") == 1
     assert [each for each in restarts.order if each[0] != "a"] == ["b@n1", "b@n1"]
+
+
+def test_a_restart_whose_connection_was_lost_is_not_reported_as_left_out(site, monkeypatch):
+    site.deploy(builders.workload("a"), builders.workload("b"))
+    received = []
+
+    def open_call(fleet, node, name, body):
+        if body.slot == "shop/a.1" and not received:
+            received.append(body.slot)
+            raise CommandExit(ExitCode.UNREACHABLE, "lost the connection")
+        if body.slot == "shop/a.1":
+            raise call_client.DeviceUnreachable("no answer")
+        return site.open_call(fleet, node, name, body)
+
+    monkeypatch.setattr(call_client, "open_call", open_call)
+    assert site.run("restart shop") == ExitCode.UNREACHABLE
+    assert "cannot confirm that shop/a.1" in site.err
+    assert "did not restart shop/a.1" not in site.err
