@@ -57,6 +57,8 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
 
     Without this, a process that exits between two observations would not be counted.
     """
+    requested_stop: str = ""
+    """The key of the process that an operator has last asked to stop. Its exit is no failure."""
     failures: int = 0
     failed_at: float = 0.0
     problem: str = ""
@@ -123,6 +125,10 @@ def update_restart_record(
     """
     if container is None:
         return record
+    is_same_process = container.is_running and container.process_key == record.process_key
+    is_stop_requested = record.process_key and record.process_key == record.requested_stop
+    if is_stop_requested and not is_same_process:
+        record = replace(record_planned_stop(record), requested_stop="")
     if container.is_running:
         return _observe_running(record, container, now, unhealthy)
     if (
@@ -159,6 +165,16 @@ def record_start(record: RestartRecord, now: float) -> RestartRecord:
 def record_planned_stop(record: RestartRecord) -> RestartRecord:
     """Return the restart history after a planned stop, so that the exit counts as no failure."""
     return replace(record, process_key="", is_started=False)
+
+
+def record_operator_restart(record: RestartRecord, container: Container) -> RestartRecord:
+    """Return the restart history with no backoff, and expecting the exit of a running process.
+
+    The expectation outlasts the operator's call, because Podman goes on stopping the container if
+    the connection is lost.
+    """
+    requested_stop = container.process_key if container.is_running else record.requested_stop
+    return replace(record, failures=0, requested_stop=requested_stop)
 
 
 def min_uptime_reached_at(record: RestartRecord) -> float:

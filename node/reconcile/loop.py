@@ -16,7 +16,6 @@ from contextlib import contextmanager, suppress
 from functools import partial
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import Port
@@ -46,7 +45,7 @@ from node.images.garbage_collection import GC_KEY_PREFIX, ImageCollector
 from node.images.puller import ImagePuller
 from node.images.repair import FAILURES_BEFORE_CHECK, ImageRepairer
 from node.images.retention import ImageRemoval
-from node.reconcile import perform, planner
+from node.reconcile import backoff, perform, planner
 from node.reconcile.core import PassResult, ReconcilerCore
 from node.reconcile.health_checks import HealthChecker
 from node.reconcile.planner import ActionChain, PlannerInput
@@ -119,9 +118,10 @@ class Reconciler(Struct, kw_only=True):
 
     @contextmanager
     def operator_restart(self, container: Container, *, recreate: bool) -> Iterator[None]:
-        """End a replica's backoff. With ``recreate``, a start in this block replaces it."""
+        """Prepare a replica's restart. With ``recreate``, a start in this block replaces it."""
         if record := self.core.history.get(container.slot):
-            self.core.history = {**self.core.history, container.slot: replace(record, failures=0)}
+            record = backoff.record_operator_restart(record, container)
+            self.core.history = {**self.core.history, container.slot: record}
         self._recreations.forget_ended_loops(self.core.history)
         if recreate:
             self._recreations.requested.add(container.id)

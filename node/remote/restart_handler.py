@@ -1,7 +1,7 @@
 """Handles ``restart``: stops a container and waits for the daemon to start it.
 
-The reconcile loop notices the exit and starts the container as after any other exit, with the usual
-checks for leases, secrets and other devices' permission to update.
+The reconcile loop notices the exit and starts the container, with the usual checks for leases,
+secrets and other devices' permission to update. That exit counts as no failure and no restart.
 """
 
 import asyncio
@@ -48,7 +48,8 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
                 return
     after = _status(context, before)
     is_starting = after is not None and (after.state == "starting" or after.healthy)
-    has_crashed = _restarts_between(status, after) > 1
+    expected_restarts = 0 if before.is_running else 1  # it had crashed before the call
+    has_crashed = _restarts_between(status, after) > expected_restarts
     if has_crashed or not (is_starting and _new_process(context, before, recreate=recreate)):
         why = stop_error or _describe(after)
         raise RuntimeFailure(f"cannot confirm that {before.slot} restarted: {why}")

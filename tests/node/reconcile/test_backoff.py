@@ -160,3 +160,34 @@ def test_backoff_never_exceeds_a_minute(gaps):
         record = observe(record, replace(ALIVE, pid=number + 1), now)
         record = observe(record, exited(ALIVE), now)
     assert backoff.retry_at(record) <= now + backoff.MAX_BACKOFF
+
+
+def after_operator_restart(*observations) -> RestartRecord:
+    record = backoff.record_operator_restart(observe(RestartRecord(), ALIVE, 0), ALIVE)
+    for now, container in enumerate(observations, start=1):
+        record = observe(record, container, now)
+    return record
+
+
+@pytest.mark.parametrize("code", [0, 137, 143])
+def test_operator_restart_is_no_crash(code):
+    record = after_operator_restart(ALIVE, replace(exited(ALIVE), exit_code=code))
+    assert (record.failures, record.problem, record.exit_code) == (0, "", None)
+    record = observe(backoff.record_start(record, 3), replace(ALIVE, pid=99), 4)
+    assert (record.restarts, record.consecutive_failures, record.problem) == (0, 0, "")
+
+
+def test_operator_restart_is_no_crash_if_the_exit_was_not_observed():
+    record = after_operator_restart(replace(ALIVE, pid=99, exit_reason="killed"))
+    assert (record.restarts, record.problem) == (0, "")
+
+
+def test_crash_after_an_operator_restart_counts():
+    assert after_operator_restart(replace(ALIVE, pid=98), replace(ALIVE, pid=99)).restarts == 1
+    stopped = backoff.record_start(after_operator_restart(exited(ALIVE)), 2)
+    assert observe(stopped, exited(ALIVE), 3).failures == 1
+
+
+def test_operator_restart_of_a_crashed_container_ends_only_its_backoff():
+    before = crashes(3)
+    assert backoff.record_operator_restart(before, exited(ALIVE)) == replace(before, failures=0)
