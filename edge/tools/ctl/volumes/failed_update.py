@@ -16,7 +16,8 @@ from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
 from edge.placement.volumes import all_named_volumes, named_volumes, writable_mount_sources
 from edge.runs import dependencies
-from edge.status import leadership
+from edge.status import leadership, replicated_data
+from edge.status.replicated_data import DeviceData
 from edge.tools.ctl.output import tables
 from edge.tools.ctl.volumes import versions
 from edge.tools.ctl.volumes.rows import FleetVolumes, PointRow
@@ -163,6 +164,28 @@ def lag_warnings(deployment: Deployment, nodes: Iterable[NodeRow]) -> Iterator[s
         if data.marked_lag is not None:
             effect = f"its restore point is from {format_duration(data.marked_lag)} earlier"
         yield f"warning: {problem} before revision {deployment.version}, so {effect}"
+
+
+def first_sync_warnings(
+    deployment: Deployment, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow]
+) -> Iterator[str]:
+    """Yield one warning for all replicas whose data has no complete copy on another device."""
+    devices = [
+        DeviceData(name=e.name, site=e.site, is_reporting=True, report_age=0.0, data=e.data or ())
+        for e in nodes
+        if e.reporting
+    ]
+    units = replicated_data.find_expected_units(
+        {deployment.name: deployment}, devices, replicas, {}
+    )
+    incomplete = {
+        unit.slot
+        for unit in units
+        if not unit.has_local_copy and all(each.age is None for each in unit.copies)
+    }
+    if slots := join_truncated(sorted(incomplete)):
+        problem = f"{slots} cannot fail over until the first sync is complete"
+        yield f"warning: {problem}; see `edgectl volumes`"
 
 
 def find_update_points(

@@ -125,7 +125,7 @@ class _RevisionWatch:
         rollout = self._hub.get_rollout_status(name)[0] if is_needed else None
         return DeploymentRows(status, rollout), etag
 
-    def show(self, _rows: DeploymentRows, progress: Progress) -> None:
+    def show(self, rows: DeploymentRows, progress: Progress) -> None:
         if self._update and (view := self._update.view):
             has_ended = progress.state != "running" or not self.is_updating
             if self.is_hint_due and self._update.awaits_opening:
@@ -145,7 +145,7 @@ class _RevisionWatch:
                 tracker = self._update.tracker
                 self._update = None
                 if tracker is None or tracker.is_new:
-                    self._warn_of_lagging_copies()
+                    self._warn_of_lagging_copies(rows.status)
         if not self.is_updating:
             self._log.show((), progress.lines)
 
@@ -171,11 +171,13 @@ class _RevisionWatch:
             return progress.lines
         return rollout_text.timeout_lines(view, self._logged)
 
-    def _warn_of_lagging_copies(self) -> None:
+    def _warn_of_lagging_copies(self, status: Status) -> None:
         if self.deployment.version > 1 and any(e.replication for e in self.deployment.workloads):
             # The plan has already warned that a site of one device has no copy.
             nodes = failed_update.expecting_points(self._hub.nodes())
             for line in failed_update.lag_warnings(self.deployment, nodes):
+                self._notify(line)
+            for line in failed_update.first_sync_warnings(self.deployment, nodes, status.replicas):
                 self._notify(line)
 
 

@@ -112,6 +112,19 @@ def test_an_update_reports_the_age_of_its_restore_point(site):
         assert ("warning" in site.err, "77 s" in site.err) == (bool(lag), bool(lag))
 
 
+@pytest.mark.parametrize(
+    ("ages", "has_warning"), [(None, True), ((), True), ((None,), True), ((1,), False)]
+)
+def test_an_update_warns_until_the_first_sync_is_complete(site, ages, has_warning):
+    """``ages`` is None if the device has yet to report that it replicates the volume."""
+    update(site)
+    copies = tuple(CopyStatus(node="n2", age=age) for age in ages or ())
+    data = [] if ages is None else [data_status(volumes=("data",), copies=copies)]
+    site.report("n1", DB, data=data, replicas=(builders.status(DB, 2),))
+    assert site.run("rollout watch shop") == 0
+    assert site.err.count("warning") == has_warning
+
+
 def test_a_failed_update_waits_for_its_restore_point(site):
     command = f"edgectl volumes promote shop/data@n2 --from {first_id(site)}"
     site.points.clear()
