@@ -63,6 +63,12 @@ class Copies(Protocol):
     async def delete_copy(self, volume: VolumeRequest) -> bool:
         """Delete the copy that contains a volume; return False if there is none."""
 
+    def is_handing_over_volume(self, volume: VolumeRequest) -> bool:
+        """Return whether a move, failover or promotion may drop what is written to a volume now."""
+
+    def is_handing_over_replica(self, slot: str) -> bool:
+        """Return the same for the volumes of a replica."""
+
     async def remove_files(self, folder: Path, request: RemoveFilesRequest) -> MatchedFiles:
         """Delete files from a volume's folder, without Podman."""
 

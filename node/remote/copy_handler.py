@@ -18,7 +18,7 @@ from edge.remote.bodies import CopyFromContainerRequest, CopyToContainerRequest,
 from edge.remote.channel import CHUNK_BYTES_MAX
 from edge.util.text_utils import to_single_line
 from node.containers import podman_api
-from node.remote import folder_tar
+from node.remote import folder_tar, upload_guard
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
 from node.remote.podman.archives import ContainerFiles, EnclosingMount
@@ -116,15 +116,20 @@ async def copy_into_container(call: RemoteCall, stream: CallStream) -> None:
     """Receive a file or folder into the container."""
     files = _files(call)
     request = call.decode_body(CopyToContainerRequest)
+    guard = upload_guard.guard_replica(call.context, call.container.slot)
+    guard.check()
     target, folder = await files.resolve_copy_destination(request.path)
     await stream.send(msgspec.json.encode(target))
     staging = posixpath.join(folder, f".tutti-cp-{os.urandom(4).hex()}")
     if await _run(call, MKDIR_SCRIPT, staging):
-        await files.write(folder, receive_archive(stream))
+        async with guard.watch():
+            await files.write(folder, receive_archive(stream))
         return
     try:
-        await files.write(staging, receive_archive(stream))
+        async with guard.watch():
+            await files.write(staging, receive_archive(stream))
         await _move_into_place(call, staging, folder)
+        guard.check()
     except BaseException:
         await _run(call, CLEANUP_SCRIPT, staging)
         raise

@@ -1,12 +1,16 @@
 """Moves and tar files keep extended attributes, ACLs and hard links, or fail and change nothing."""
 
+import signal
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.support import programs
 from tests.support.file_metadata import add_metadata, metadata
-from tests.support.labs import Lab
+from tests.support.labs import Lab, wait
 from tests.support.replicated_databases import NODES, volumes_folder
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
@@ -43,6 +47,34 @@ def test_tar_file_and_folder_are_restored_with_their_metadata(lab: Lab, tmp_path
     for name, source in (("from-tar", archive), ("from-folder", str(original))):
         lab.edgectl("cp", "--archive", source, f"volume/files/{name}@{node}:/")
         assert metadata(volume(lab, node, name)) == metadata(original)
+
+
+def test_upload_that_overlaps_a_move_fails_and_does_not_delay_it(lab: Lab, tmp_path: Path) -> None:
+    source = home(lab)
+    target = next(each for each in ("n1", "n2") if each != source)
+    upload = tmp_path / "upload"
+    with upload.open("wb") as file:
+        file.truncate(100_000_000)
+    words = ("cp", str(upload), f"volume/files/data@{source}:/")
+    command = (sys.executable, "-m", programs.EDGECTL, *words)
+    with subprocess.Popen(
+        command, env=lab.environment, stderr=subprocess.PIPE, text=True
+    ) as copying:
+        try:
+            folder = volumes_folder(lab, source)
+            wait(lambda: any(folder.glob("*/_data/upload")), "the upload to begin", within=120)
+            copying.send_signal(signal.SIGSTOP)
+            lab.edgectl("move", "files/web", "--to", target, "--yes")
+            wait(lambda: not volume(lab, source).exists(), "the old volume to be removed")
+        finally:
+            copying.send_signal(signal.SIGCONT)
+        _, errors = copying.communicate(timeout=120)
+    assert copying.returncode
+    assert "repeat" in errors
+    assert not (volume(lab, target) / "upload").exists()
+    upload.write_text("again")
+    lab.edgectl("cp", str(upload), "volume/files/data:/")
+    assert (volume(lab, target) / "upload").read_text() == "again"
 
 
 def test_drain_refuses_a_setuid_file_and_keeps_all_other_metadata(lab: Lab) -> None:

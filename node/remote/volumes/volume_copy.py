@@ -28,10 +28,11 @@ from edge.util.text_utils import join_truncated
 from node.containers import podman_api
 from node.containers.podman_api import PodmanRequest
 from node.containers.set_aside import SetAside
-from node.remote import copy_handler, folder_tar
+from node.remote import copy_handler, folder_tar, upload_guard
 from node.remote.call import HandlerContext, RemoteCall
 from node.remote.podman.archives import ContainerFiles
 from node.remote.stream import CallStream
+from node.remote.upload_guard import UploadGuard
 from node.remote.volumes import full_disk, helper_containers, volume_admin
 from node.remote.volumes.helper_containers import STAGING_FOLDER
 
@@ -59,13 +60,17 @@ async def copy_into_volume(call: RemoteCall, stream: CallStream) -> None:
     """Receive a file or folder into the volume."""
     request = call.decode_body(CopyVolumeRequest)
     context = call.context
+    guard = upload_guard.guard_volume(context, request)
+    guard.check()  # the helper would create a volume that has just moved away
     async with helper_containers.mount_volume(context, request) as helper:
         files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
         target, folder = await files.resolve_copy_destination(request.path)
         await stream.send(msgspec.json.encode(target))
-        staged = await _stage_upload(files, copy_handler.receive_archive(stream))
+        async with guard.watch():
+            staged = await _stage_upload(files, copy_handler.receive_archive(stream))
         async with aclosing(folder_tar.stream_folder(staged, with_top=False)) as archive:
             await files.write(folder, archive)
+        guard.check()
     await podman_api.run_in_thread(os.sync)
 
 
@@ -126,14 +131,16 @@ async def fill_volume(
 
     The top folder of a volume that already has files keeps its owner and mode.
     """
+    guard = upload_guard.guard_volume(context, request)
+    guard.check()
     if not request.as_new_version:
-        await _extract(context, request, upload)
+        await _extract(context, request, upload, guard)
         return
     present = await helper_containers.volume_path(context, request)
     top = present.stat() if present and present.exists() else None
     name = await _create_upload_volume(context, request)
     try:
-        await _extract(context, msgspec.structs.replace(request, volume=name), upload, top)
+        await _extract(context, msgspec.structs.replace(request, volume=name), upload, guard, top)
     except BaseException:  # a broken connection cancels the call
         with suppress(EdgeError):
             store = helper_containers.volume_store(context)
@@ -167,13 +174,15 @@ async def _extract(
     context: HandlerContext,
     request: RestoreVolumeRequest,
     upload: AsyncIterator[bytes],
+    guard: UploadGuard,
     top: os.stat_result | None = None,
 ) -> None:
     """Extract the upload; ``top`` has the top folder's owner and mode if the archive lacks them."""
     await _require_restorable(context, request)
     async with helper_containers.mount_volume(context, request, is_restore=True) as helper:
         files = ContainerFiles(context.podman, helper.name, request.title, keeps_owners=True)
-        staged = await _stage_upload(files, upload)
+        async with guard.watch():
+            staged = await _stage_upload(files, upload)
         await _require_restorable(context, request)  # a replica may have started meanwhile
         has_top_folder = request.has_top_folder and not await _has_files(context, request)
         if has_top_folder:
@@ -187,6 +196,7 @@ async def _extract(
             folder = await helper_containers.volume_path(context, request)
             assert folder is not None  # noqa: S101 - the helper container mounts it
             await context.copies().restore_xattrs(staged, folder, has_top_folder=has_top_folder)
+        guard.check()
     await podman_api.run_in_thread(os.sync)
 
 

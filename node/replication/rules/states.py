@@ -4,10 +4,11 @@ from typing import assert_never
 
 from msgspec import Struct
 
+from node.replication.model.inputs import UnitInput
 from node.replication.model.models import Snapshot
 from node.replication.model.orders import CompareOrder, GatherOrder, Order, OrderResult, RoleOrder
 from node.replication.model.records import Role, UnitRecord
-from node.replication.rules.primary import PrimaryRules
+from node.replication.rules.primary import PrimaryRules, is_outranked_by_rival
 from node.replication.rules.standby import StandbyRules
 from node.replication.rules.standbys import StandbySchedule
 
@@ -45,6 +46,19 @@ class Transition(Struct, tag="transition"):
 
 
 UnitState = NoData | PrimaryRules | Released | StandbyRules | Transition
+
+
+def is_in_handover(record: UnitRecord, state: UnitState | None, inputs: UnitInput | None) -> bool:
+    """Return whether a move, failover or promotion may drop a write to a unit's volumes here.
+
+    ``state`` and ``inputs`` are None until the unit's first decision.
+    """
+    if record.role == "copy":
+        return record.has_moved
+    if record.role != "primary":
+        return True
+    is_moving = isinstance(state, PrimaryRules) and state.move is not None
+    return is_moving or (inputs is not None and is_outranked_by_rival(inputs, record))
 
 
 def state_for(record: UnitRecord | None, state: UnitState, now: float) -> UnitState:

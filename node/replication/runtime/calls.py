@@ -33,6 +33,7 @@ from node.replication.rules import startup
 from node.replication.rules.machine import UnitMachine
 from node.replication.rules.standby import StandbyRules
 from node.replication.runtime import podman_volumes, versions
+from node.replication.runtime.coordinator import has_volume
 from node.replication.runtime.service import ReplicationService
 from node.replication.runtime.versions import Confirm, VersionPromoter
 from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
@@ -99,6 +100,13 @@ class CopyCommands:
         if machine.order or machine.copy:
             raise ConfigError(f"cannot remove {volume.title} yet; see `edgectl volumes`")
         return True
+
+    def is_handing_over_volume(self, volume: VolumeRequest) -> bool:
+        units = self._coordinator.units_in_handover()
+        return any(has_volume(each, volume.deployment, volume.volume) for each in units)
+
+    def is_handing_over_replica(self, slot: str) -> bool:
+        return any(slot in each.slots for each in self._coordinator.units_in_handover())
 
     async def remove_files(self, folder: Path, request: RemoveFilesRequest) -> MatchedFiles:
         job = RemoveFilesJob(
