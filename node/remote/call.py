@@ -16,7 +16,6 @@ from edge.remote.bodies import (
     MatchedFiles,
     PromoteVolumeRequest,
     ReadVersionRequest,
-    RemoveFilesRequest,
     VolumeRequest,
     VolumeVersion,
 )
@@ -69,7 +68,9 @@ class Copies(Protocol):
     def is_handing_over_replica(self, slot: str) -> bool:
         """Return the same for the volumes of a replica."""
 
-    async def remove_files(self, folder: Path, request: RemoveFilesRequest) -> MatchedFiles:
+    async def remove_files(
+        self, folder: Path, pattern: str, *, is_dry_run: bool = False
+    ) -> MatchedFiles:
         """Delete files from a volume's folder, without Podman."""
 
     async def restore_xattrs(self, staged: Path, folder: Path, *, has_top_folder: bool) -> None:
@@ -149,6 +150,8 @@ class HandlerContext:
     private_folders: PrivateFolders = field(default_factory=PrivateFolders)
     helper_containers: set[str] = field(default_factory=set)
     """Names of the helper containers that are copying volumes now."""
+    staging_folders: set[str] = field(default_factory=set)
+    """Names of the folders in which uploads to containers are being staged now."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

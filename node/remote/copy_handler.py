@@ -18,11 +18,12 @@ from edge.remote.bodies import CopyFromContainerRequest, CopyToContainerRequest,
 from edge.remote.channel import CHUNK_BYTES_MAX
 from edge.util.text_utils import to_single_line
 from node.containers import podman_api
-from node.remote import folder_tar, upload_guard
+from node.remote import folder_tar, staging_folders, upload_guard
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
 from node.remote.podman.archives import ContainerFiles, EnclosingMount
 from node.remote.stream import CallStream
+from node.remote.upload_guard import UploadGuard
 
 MKDIR_SCRIPT = 'rm -rf "$1" && mkdir "$1"'
 CHECK_SCRIPT = """
@@ -66,7 +67,7 @@ merge() (
 merge "$1" "${2%/}" && rm -rf "$1"
 """
 """Renames a new folder as a whole, and merges into an existing one 200 entries at a time."""
-CLEANUP_SCRIPT = 'rm -rf "$1"'
+CLEANUP_SCRIPT = 'chmod -R u+rwx "$1"; rm -rf "$1"'
 ERROR_LENGTH_MAX = 300
 
 
@@ -120,7 +121,24 @@ async def copy_into_container(call: RemoteCall, stream: CallStream) -> None:
     guard.check()
     target, folder = await files.resolve_copy_destination(request.path)
     await stream.send(msgspec.json.encode(target))
-    staging = posixpath.join(folder, f".tutti-cp-{os.urandom(4).hex()}")
+    mount = await files.mount_of(folder)
+    await staging_folders.remove_abandoned(call.context, mount)
+    try:
+        with staging_folders.reserve_name(call.context) as name:
+            await _write_upload(call, stream, guard, posixpath.join(folder, name))
+    except BaseException:
+        if not guard.has_handover():  # the last sync of a move needs files that do not change
+            await staging_folders.remove_abandoned(call.context, mount)
+        raise
+    guard.check()
+
+
+async def _write_upload(
+    call: RemoteCall, stream: CallStream, guard: UploadGuard, staging: str
+) -> None:
+    """Write an upload to the folder that contains ``staging``, through that folder if possible."""
+    files = _files(call)
+    folder = posixpath.dirname(staging)
     if await _run(call, MKDIR_SCRIPT, staging):
         async with guard.watch():
             await files.write(folder, receive_archive(stream))
@@ -129,7 +147,6 @@ async def copy_into_container(call: RemoteCall, stream: CallStream) -> None:
         async with guard.watch():
             await files.write(staging, receive_archive(stream))
         await _move_into_place(call, staging, folder)
-        guard.check()
     except BaseException:
         await _run(call, CLEANUP_SCRIPT, staging)
         raise

@@ -22,7 +22,9 @@ async def remove_files(call: RemoteCall, stream: CallStream) -> None:
     """Delete or only list the matching files of a volume."""
     request = call.decode_body(RemoveFilesRequest)
     folder = await _find_folder(call.context, request)
-    matches = await call.context.copies().remove_files(folder, request)
+    matches = await call.context.copies().remove_files(
+        folder, request.pattern, is_dry_run=request.is_dry_run
+    )
     await stream.send(msgspec.json.encode(matches))
 
 

@@ -28,7 +28,7 @@ from edge.util.text_utils import join_truncated
 from node.containers import podman_api
 from node.containers.podman_api import PodmanRequest
 from node.containers.set_aside import SetAside
-from node.remote import copy_handler, folder_tar, upload_guard
+from node.remote import copy_handler, folder_tar, staging_folders, upload_guard
 from node.remote.call import HandlerContext, RemoteCall
 from node.remote.podman.archives import ContainerFiles
 from node.remote.stream import CallStream
@@ -66,6 +66,8 @@ async def copy_into_volume(call: RemoteCall, stream: CallStream) -> None:
         files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
         target, folder = await files.resolve_copy_destination(request.path)
         await stream.send(msgspec.json.encode(target))
+        mount = await files.mount_of(helper.folder + posixpath.normpath(folder))
+        await staging_folders.remove_abandoned(context, mount)
         async with guard.watch():
             staged = await _stage_upload(files, copy_handler.receive_archive(stream))
         async with aclosing(folder_tar.stream_folder(staged, with_top=False)) as archive:

@@ -13,7 +13,6 @@ from edge.remote.bodies import (
     ListedVolume,
     MatchedFiles,
     PromoteVolumeRequest,
-    RemoveFilesRequest,
     VolumeRequest,
     VolumeVersion,
 )
@@ -108,10 +107,10 @@ class CopyCommands:
     def is_handing_over_replica(self, slot: str) -> bool:
         return any(slot in each.slots for each in self._coordinator.units_in_handover())
 
-    async def remove_files(self, folder: Path, request: RemoveFilesRequest) -> MatchedFiles:
-        job = RemoveFilesJob(
-            folder=str(folder), pattern=request.pattern, is_dry_run=request.is_dry_run
-        )
+    async def remove_files(
+        self, folder: Path, pattern: str, *, is_dry_run: bool = False
+    ) -> MatchedFiles:
+        job = RemoveFilesJob(folder=str(folder), pattern=pattern, is_dry_run=is_dry_run)
         result = await self._service.require(BACKUPS_FOLDER, job, folder.parents[1] / STORE_FOLDER)
         return MatchedFiles(first=result.matches, count=result.match_count)
 

@@ -36,7 +36,11 @@ class Device:
         agent = SimpleNamespace(assigned=self.assigned, replica=self.assigned.get)
         agent.blue_replicas = tuple
         self.context = SimpleNamespace(
-            agent=agent, podman="", has_copies=lambda: True, copies=lambda: self
+            agent=agent,
+            podman="",
+            has_copies=lambda: True,
+            copies=lambda: self,
+            staging_folders=set(),
         )
 
     def is_handing_over_volume(self, _):
