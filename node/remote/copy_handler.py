@@ -9,11 +9,11 @@ one, Podman writes to the target directly.
 import os
 import posixpath
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 
 import msgspec
 
-from edge.errors import ConfigError, RuntimeFailure
+from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.remote.bodies import CopyFromContainerRequest, CopyToContainerRequest, ExecRequest
 from edge.remote.channel import CHUNK_BYTES_MAX
 from edge.util.text_utils import to_single_line
@@ -47,26 +47,51 @@ check "$1" "${2%/}"
 """
 """Fails if the upload has a file where the target has a folder, or the reverse."""
 MOVE_SCRIPT = """
+is_read_only() {
+    case $(ls -ld "$1" 2>/dev/null) in d?-*) return 0 ;; esac
+    return 1
+}
+move() {
+    error=$(mv -f "$@" "$target/" 2>&1) || { echo "in $target/: $error"; return 1; }
+}
+place_read_only() (
+    chmod u+w "$1" || exit
+    if [ ! -d "$2" ]; then
+        move "$1" && chmod u-w "$2"
+    elif is_read_only "$2/" && chmod u+w "$2" 2>/dev/null; then
+        merge "$1" "$2"
+        code=$?
+        chmod u-w "$2" && exit $code
+    else
+        merge "$1" "$2"
+    fi
+)
 merge() (
     cd "$1" || exit
     target=$2
     set --
     for name in * .[!.]* ..?*; do
-        if [ -d "$name" ] && [ ! -L "$name" ] && [ -d "$target/$name" ]; then
+        if [ -d "$name" ] && [ ! -L "$name" ] && is_read_only "./$name"; then
+            place_read_only "./$name" "$target/$name" || exit
+        elif [ -d "$name" ] && [ ! -L "$name" ] && [ -d "$target/$name" ]; then
             merge "./$name" "$target/$name" || exit
         elif [ -e "$name" ] || [ -L "$name" ]; then
             set -- "$@" "./$name"
         fi
         if [ $# -ge 200 ]; then
-            mv -f "$@" "$target/" || exit
+            move "$@" || exit
             set --
         fi
     done
-    [ $# -eq 0 ] || mv -f "$@" "$target/"
+    [ $# -eq 0 ] || move "$@"
 )
 merge "$1" "${2%/}" && rm -rf "$1"
 """
-"""Renames a new folder as a whole, and merges into an existing one 200 entries at a time."""
+"""Renames a new folder as a whole, and merges into an existing one 200 entries at a time.
+
+A rename needs write permission for both folders, so an uploaded read-only folder and its target
+get that briefly. `test -w` cannot find them: in BusyBox it is always true for root.
+"""
 CLEANUP_SCRIPT = 'chmod -R u+rwx "$1"; rm -rf "$1"'
 ERROR_LENGTH_MAX = 300
 
@@ -159,7 +184,10 @@ async def _move_into_place(call: RemoteCall, staging: str, folder: str) -> None:
         raise ConfigError(f"{problem}: {error}; nothing was changed")
     await podman_api.run_in_thread(os.sync)  # or a rename may reach the disk before the content
     if error := await _run(call, MOVE_SCRIPT, staging, folder):
-        advice = "to change a file that the manifest mounts, deploy it"
+        advice = "check that the container's user may write there"
+        with suppress(EdgeError):  # the container may be gone
+            if await _files(call).has_mount_below(folder):
+                advice += ", or deploy the file if the manifest mounts it"
         raise RuntimeFailure(f"{problem}: {error}; other files may have been copied; {advice}")
 
 

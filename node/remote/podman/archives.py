@@ -81,22 +81,31 @@ class ContainerFiles(msgspec.Struct, frozen=True):
 
     async def mount_of(self, path: str) -> EnclosingMount | None:
         """Return the innermost mount that contains a path, or None."""
-        api = PodmanApi(self.podman)
-        details = await podman_api.run_in_thread(api.get, f"/containers/{self.container}/json")
         wanted = PurePosixPath(posixpath.normpath(path))
-        mounts = (
+        mounts = [
             EnclosingMount(
                 is_volume=each["Type"] == "volume" and each.get("Driver") != mounted_images.DRIVER,
                 source=Path(each["Source"]),
                 steps=wanted.relative_to(each["Destination"]).parts,
             )
-            for each in details["Mounts"]
+            for each in await self._list_mounts()
             if wanted.is_relative_to(each["Destination"])
-        )
+        ]
         return min(mounts, key=lambda each: len(each.steps), default=None)
+
+    async def has_mount_below(self, folder: str) -> bool:
+        """Return whether anything but a volume is mounted inside a folder."""
+        mounts = (each for each in await self._list_mounts() if each["Type"] != "volume")
+        top = PurePosixPath(posixpath.normpath(folder))
+        return any(top in PurePosixPath(each["Destination"]).parents for each in mounts)
 
     async def exists(self, path: str) -> bool:
         return (await self._look_at(path)).status != HTTP_NOT_FOUND
+
+    async def _list_mounts(self) -> list[dict[str, str]]:
+        api = PodmanApi(self.podman)
+        details = await podman_api.run_in_thread(api.get, f"/containers/{self.container}/json")
+        return list(details["Mounts"])
 
     async def _is_folder(self, path: str) -> bool:
         response = await self._look_at(path)

@@ -122,3 +122,33 @@ async def test_upload_leaves_the_staging_folders_of_a_host_path_alone(container)
     (container.folder / ".tutti-cp-0123abcd").mkdir()
     await container.upload(one_file())
     assert container.names() == [".tutti-cp-0123abcd", "new"]
+
+
+def stage_tree(staging, content, mode):
+    """Create a folder with a file in a subfolder, and give that subfolder a mode."""
+    (staging / "odd/ro").mkdir(parents=True)
+    (staging / "odd/ro/f").write_text(content)
+    (staging / "odd/ro").chmod(mode)
+    return staging
+
+
+def test_read_only_subfolder_can_be_uploaded_twice_and_stays_read_only(tmp_path):
+    (tmp_path / "odd").mkdir()
+    for content in ("first", "second"):
+        staging = stage_tree(tmp_path / "staging", content, 0o555)
+        assert run_script(copy_handler.MOVE_SCRIPT, staging, tmp_path) == ""
+        assert (tmp_path / "odd/ro/f").read_text() == content
+        assert (tmp_path / "odd/ro").stat().st_mode & 0o777 == 0o555
+
+
+def test_folder_that_is_read_only_just_in_the_container_is_named_and_unchanged(tmp_path):
+    stage_tree(tmp_path, "old", 0o555)
+    staging = stage_tree(tmp_path / "staging", "new", 0o755)
+    assert f"{tmp_path}/odd/ro" in run_script(copy_handler.MOVE_SCRIPT, staging, tmp_path)
+    assert (tmp_path / "odd/ro/f").read_text() == "old"
+
+
+def test_cleanup_removes_a_read_only_subfolder(tmp_path):
+    staging = stage_tree(tmp_path / "staging", "new", 0o555)
+    run_script(copy_handler.CLEANUP_SCRIPT, staging)
+    assert not staging.exists()
