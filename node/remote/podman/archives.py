@@ -74,7 +74,7 @@ class ContainerFiles(msgspec.Struct, frozen=True):
         """Return whether a path is a folder, and the folder to extract a copy into."""
         if await self._is_folder(path):
             return CopyDestinationInfo(is_folder=True), path
-        folder = posixpath.dirname(path.rstrip("/")) or "/"
+        folder = posixpath.dirname(path)  # with a trailing slash, the path itself
         if not await self._is_folder(folder):
             raise self._missing(folder)
         return CopyDestinationInfo(), folder

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from edge.errors import RuntimeFailure
+from edge.errors import ConfigError, RuntimeFailure
 from edge.remote.bodies import CopyDestinationInfo, CopyToContainerRequest
 from node.remote import copy_handler
 from node.remote.call import RemoteCall
@@ -152,3 +152,15 @@ def test_cleanup_removes_a_read_only_subfolder(tmp_path):
     staging = stage_tree(tmp_path / "staging", "new", 0o555)
     run_script(copy_handler.CLEANUP_SCRIPT, staging)
     assert not staging.exists()
+
+
+async def test_destination_with_a_trailing_slash_must_be_a_folder(tmp_path, monkeypatch):
+    def is_folder(_, path):
+        return asyncio.to_thread(Path(path).is_dir)
+
+    monkeypatch.setattr(ContainerFiles, "_is_folder", is_folder)
+    resolve = ContainerFiles("", "c", SLOT).resolve_copy_destination
+    assert await resolve(f"{tmp_path}/new") == (CopyDestinationInfo(), str(tmp_path))
+    assert (await resolve(f"{tmp_path}/"))[0].is_folder
+    with pytest.raises(ConfigError, match="/new"):
+        await resolve(f"{tmp_path}/new/")

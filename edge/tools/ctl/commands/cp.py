@@ -3,10 +3,12 @@
 import posixpath
 import re
 import shlex
+from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
 
 import click
 
+from edge.api.nodes import ReplicaRow
 from edge.remote import bodies
 from edge.remote.bodies import CopyDestinationInfo, CopyVolumeRequest
 from edge.tools.ctl.commands.shared import backups
@@ -19,6 +21,7 @@ from edge.tools.ctl.remote import archive, call_client, targets, volumes
 from edge.tools.ctl.remote.stream import DeviceStream
 from edge.tools.ctl.volumes import versions
 from edge.tools.ctl.volumes.version_choice import VersionId, When
+from edge.util.text_utils import join_truncated
 lazy from edge.tools.ctl.remote import version_files
 
 FOLDER_CONTENTS_SUFFIXES = ("/.", "/./")
@@ -133,11 +136,23 @@ def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[DeviceStr
         copy = CopyVolumeRequest(deployment=volume.deployment, volume=volume.volume, path=path)
         call = "volume-in" if is_in else "volume-out"
         return call_client.open_call(fleet, node, call, copy), f"{volume.title} on {node}"
-    row = targets.pick_replica(call_client.candidate_replicas(fleet, name), name, is_upload=is_in)
+    rows = call_client.candidate_replicas(fleet, name)
+    row = targets.pick_replica(rows, name, is_upload=is_in)
+    if is_in and (warning := describe_skipped_replicas(rows, name, row)):
+        terminal.print_message(warning)
     call = "copy-in" if is_in else "copy-out"
     body_type = bodies.CopyToContainerRequest if is_in else bodies.CopyFromContainerRequest
     body = body_type(slot=row.slot, path=path)
     return call_client.open_call(fleet, row.node, call, body), f"{row.slot} on {row.node}"
+
+
+def describe_skipped_replicas(rows: Iterable[ReplicaRow], name: str, chosen: ReplicaRow) -> str:
+    """Return a warning if ``name`` also matches replicas that get no upload, or else ""."""
+    slots = dict.fromkeys(each.slot for each in targets.matching_replicas(rows, name))
+    if not (others := [each for each in slots if each != chosen.slot]):
+        return ""
+    problem = f"copying only to {chosen.slot}, not to {join_truncated(others)}"
+    return f"warning: {problem}; repeat the command with each replica's name"
 
 
 def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
@@ -189,6 +204,8 @@ def _upload(
     fleet: Fleet, source_text: str, remote: str, path: str, exclude: tuple[str, ...]
 ) -> None:
     source = Path(source_text)
+    if source.is_dir():  # the device requires a path with a trailing slash to exist
+        path = path.rstrip("/") or "/"
     stream, remote_name = _call(fleet, remote, path, is_in=True)
     with stream:
         target = bodies.decode_request_body(stream.take() or b"", CopyDestinationInfo)
