@@ -182,7 +182,8 @@ async def _extract(
     """Extract the upload; ``top`` has the top folder's owner and mode if the archive lacks them."""
     await _require_restorable(context, request)
     async with helper_containers.mount_volume(context, request, is_restore=True) as helper:
-        files = ContainerFiles(context.podman, helper.name, request.title, keeps_owners=True)
+        # For a new version, only the guard has the name that the operator knows.
+        files = ContainerFiles(context.podman, helper.name, guard.title, keeps_owners=True)
         async with guard.watch():
             staged = await _stage_upload(files, upload)
         await _require_restorable(context, request)  # a replica may have started meanwhile

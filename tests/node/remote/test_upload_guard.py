@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from edge.errors import ConfigError
+from edge.errors import ConfigError, RuntimeFailure
 from edge.remote.bodies import CopyDestinationInfo, CopyVolumeRequest, RestoreVolumeRequest
 from node.remote import copy_handler, upload_guard
 from node.remote.call import RemoteCall
@@ -132,3 +132,16 @@ def test_upload_fails_if_the_replica_leaves_without_its_data(device):
 async def test_upload_to_data_that_no_replica_uses_succeeds(device, kind):
     device.assigned.clear()
     await device.upload(kind)
+
+
+async def test_failed_upload_of_a_new_version_names_the_operators_volume(device, monkeypatch):
+    removed = []
+    store = SimpleNamespace(remove=lambda _, name: removed.append(name))
+    monkeypatch.setattr(helper_containers, "volume_store", lambda _: store)
+    monkeypatch.setattr(volume_copy, "_create_upload_volume", returning("data-diverged-1000"))
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=-1))
+    request = RestoreVolumeRequest(**DATA, as_new_version=True)
+    upload = copy_handler.receive_archive(device)
+    with pytest.raises(RuntimeFailure, match="shop/data:"):
+        await volume_copy.fill_volume(device.context, request, upload, device)
+    assert removed == ["data-diverged-1000"]

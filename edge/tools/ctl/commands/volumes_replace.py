@@ -111,7 +111,7 @@ def replace_volume(
     request = PromoteVolumeRequest(deployment=volume.deployment, volume=volume.volume)
     prepared = _prepare(fleet, request, unit, problem)
     prepared = _with_repeated_jobs(prepared, unit, None)
-    notes = [f"the data in {row.name} is set aside; it may be newer than {archive}"]
+    notes = [f"the data in {row.name} will be set aside; it may be newer than {archive}"]
     if others := sorted(unit.volumes - {volume.volume}):
         notes.append(f"the workload's other volumes stay as they are: {join_truncated(others)}")
     volumes_promote.confirm([*notes, *prepared.effects], f"replace {row.name}", is_yes=is_yes)
@@ -129,7 +129,7 @@ def replace_volume(
     try:
         volumes_promote.promote(fleet, replace(prepared, request=request), None)
     except EdgeError:
-        leftover = f"{volume.deployment}/{uploaded}"
+        leftover = f'a version of {volume.reference} as "uploaded for a restore"'
         terminal.print_message(f"if `edgectl volumes` lists {leftover}, the archive is not in use")
         raise
     terminal.print_message(f"restored {volume.title} on {row.node} from {archive}")
