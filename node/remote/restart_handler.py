@@ -45,6 +45,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(RESTART_TIMEOUT):
                 await _wait_until_healthy(context, before, status, recreate=recreate)
+                _emit_restart(context, before)
                 return
     after = _status(context, before)
     is_starting = after is not None and (after.state == "starting" or after.healthy)
@@ -53,7 +54,13 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     if has_crashed or not (is_starting and _new_process(context, before, recreate=recreate)):
         why = stop_error or _describe(after)
         raise RuntimeFailure(f"cannot confirm that {before.slot} restarted: {why}")
+    _emit_restart(context, before)
     await stream.send(b"the replica is still starting; check it with `edgectl ps`")
+
+
+def _emit_restart(context: HandlerContext, before: Container) -> None:
+    if before.is_running:  # the reconcile loop reports the restart after a crash
+        context.agent.emit_event("restarted", before.slot, "container restarted by an operator")
 
 
 async def _wait_until_healthy(

@@ -100,6 +100,14 @@ def test_failing_container_with_data_is_recreated_only_on_request(lab, deploy):
         assert lab.containers("n1", "app")
 
 
+def test_operator_restart_is_an_event_but_no_crash(lab, deploy):
+    deploy("stubborn", "trap '' TERM; while sleep 1; do :; done", 'stop_after = "1s"')
+    lab.edgectl("restart", "stubborn")
+    (event,) = wait(lambda: events(lab, "restarted", "stubborn"), "the event")
+    assert "memory" not in event
+    assert not status(lab, "stubborn").get("restarts")
+
+
 def test_restart_event_names_an_out_of_memory_kill(lab, deploy):
     script = "until rm /app/leak; do sleep 1; done; dd if=/dev/zero of=/dev/null bs=64M count=1"
     deploy("leak", script, 'resources.memory = "32MiB"')
