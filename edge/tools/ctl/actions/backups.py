@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from msgspec import Struct
 
 from edge import names
+from edge.api.nodes import ReplicaRow
 from edge.placement import data_moves, slot_kinds
 from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.output.exits import CommandExit, ExitCode, not_found
@@ -59,7 +60,14 @@ def select_replicas(fleet: Fleet, selector: str) -> list[BackedUpReplica]:
     rows = tuple(row for row in rows if row.workload in owners and node in {None, row.node})
     if not rows:
         raise not_found(f"cannot back up {selector}: it has no replica; see `edgectl ps {name}`")
-    return list(backup_calls.find_replicas([deployment], rows))
+    return list(backup_calls.find_replicas([deployment], _without_former_devices(rows)))
+
+
+def _without_former_devices(rows: Sequence[ReplicaRow]) -> list[ReplicaRow]:
+    """Drop the rows of offline devices whose replicas another device has since taken over."""
+    placed = sorted((row for row in rows if row.node), key=lambda row: row.term)
+    terms = {row.slot: row.term for row in placed}
+    return [row for row in rows if row.state != "unknown" or row.term >= terms.get(row.slot, 0)]
 
 
 def find_final_backups(fleet: Fleet, nodes: Collection[str]) -> list[BackedUpReplica]:

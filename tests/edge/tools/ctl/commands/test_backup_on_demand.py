@@ -16,6 +16,7 @@ from edge.model.backup_status import BackupStatus
 from edge.remote.bodies import CheckRepositoryRequest
 from edge.tools.ctl.deploy import submission
 from edge.tools.ctl.fleet.fleet import open_fleet
+from edge.tools.ctl.hub.api import HubClient
 from edge.tools.ctl.output import terminal
 from edge.tools.ctl.remote import call_client
 from edge.tools.ctl.secrets.distribution import SecretChanges
@@ -62,6 +63,33 @@ def test_a_backup_prints_its_id(site, name):
     (result,) = json.loads(site.out)["backups"]
     assert (result["slot"], result["error"]) == (DB, "")
     assert result["id"] == SNAPSHOT[:8]
+
+
+def add_offline_row(monkeypatch, *, term_change):
+    """Let the hub also list the replica on n2, which is offline."""
+    fetch_rows = HubClient.replicas
+
+    def replicas(*args):
+        (row,) = fetch_rows(*args)
+        changes = {"node": "n2", "state": "unknown", "term": row.term + term_change}
+        return row, msgspec.structs.replace(row, **changes)
+
+    monkeypatch.setattr(HubClient, "replicas", replicas)
+
+
+def test_after_a_failover_only_the_backup_on_the_new_device_counts(site, monkeypatch):
+    add_offline_row(monkeypatch, term_change=-1)
+    assert site.run("volumes backup shop") == 0
+    assert site.calls == [("n1", "volume-upload")]
+    site.answer = FailingCall("it is full")
+    assert site.run("volumes backup shop") == 1
+
+
+def test_a_backup_on_the_former_device_does_not_excuse_the_new_one(site, monkeypatch):
+    add_offline_row(monkeypatch, term_change=1)
+    answers = {"n1": site.answer, "n2": FailingCall("not connected")}
+    monkeypatch.setattr(call_client, "open_call", lambda _, node, *__: answers[node])
+    assert site.run("volumes backup shop") == 1
 
 
 @pytest.mark.parametrize("name", ["shop/clips", "shop/typo", "shop@n2", "typo", "shop --from 1"])
