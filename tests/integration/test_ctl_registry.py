@@ -84,7 +84,7 @@ def test_error_names_the_missing_image(hub, resolve, name):
 
 def test_unreachable_registry_is_a_temporary_error(hub, resolve):
     """This gives exit code 1; 5 is reserved for the hub."""
-    with pytest.raises(TemporaryError, match=r"is it up\?"):
+    with pytest.raises(TemporaryError, match="cannot reach registry"):
         resolve("127.0.0.1:9", "web:1")
     assert hub
 

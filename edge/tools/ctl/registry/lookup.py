@@ -46,6 +46,15 @@ MAX_LAYER_SCAN_BYTES = 64 * MIB  # a typical base layer is half this size
 VM_DISK_PATH_PATTERN = re.compile(r"(\.?/)?disk/[^./][^/]*")
 
 
+class RegistryUnreachableError(TemporaryError):
+    """The registry of the image ``reference`` cannot be reached."""
+
+    def __init__(self, reference: Reference, problem: str) -> None:
+        """Store the image, so that the caller can say which setting needs it."""
+        super().__init__(problem)
+        self.reference = reference
+
+
 class RegistryAccessError(ManifestError):
     """A registry requires a different login, certificate or TLS setting."""
 
@@ -312,9 +321,9 @@ def explain_registry_error(reference: Reference, error: EdgeError) -> EdgeError:
     registry = reference.registry
     image = f"{registry}/{reference.repository}"
     login = f"edgectl registry login {registry}"
+    tag = f"@{reference.digest}" if reference.digest else f":{reference.tag}"
     match error:
         case RequestError(reason="not-found"):
-            tag = f"@{reference.digest}" if reference.digest else f":{reference.tag}"
             what = f"cannot find {reference.name}{tag}"
             return ManifestError(f"{what}: the registry has no such image")
         case RequestError(reason="login-needed" | "login-refused"):
@@ -329,7 +338,8 @@ def explain_registry_error(reference: Reference, error: EdgeError) -> EdgeError:
             return RegistryAccessError(image, f"{error}; {advice}")
         case Unreachable():
             detail = re.sub(r"^cannot reach https?://" + re.escape(f"{registry}: "), "", str(error))
-            return TemporaryError(f"cannot reach registry {registry}: {detail}; is it up?")
+            problem = f"cannot reach registry {registry} for {reference.name}{tag}: {detail}"
+            return RegistryUnreachableError(reference, f"{problem}; check that it is up")
     return error
 
 

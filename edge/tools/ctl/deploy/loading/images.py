@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from edge import manifest
 from edge.api.nodes import NodeRow
-from edge.errors import EdgeError, ImageError, ManifestError, WireError
+from edge.errors import EdgeError, ImageError, ManifestError, TemporaryError, WireError
 from edge.manifest import Manifest, drafts
 from edge.manifest.builds import LOCAL_PREFIX
 from edge.model import Image, Workload, image_volumes
@@ -21,7 +21,7 @@ from edge.tools.ctl.fleet.fleet import Fleet
 from edge.tools.ctl.home import contexts
 from edge.tools.ctl.registry import indexes
 from edge.tools.ctl.registry.indexes import DEFAULT_ARCHITECTURES, OciStartupConfig
-from edge.tools.ctl.registry.lookup import RegistryAccessError
+from edge.tools.ctl.registry.lookup import RegistryAccessError, RegistryUnreachableError
 from edge.tools.ctl.registry.resolver import ImageResolver, Logins, ResolvedImages
 from edge.tools.ctl.secrets import registry_logins
 lazy from edge.tools.ctl.build import local_images, resolution, upload
@@ -133,7 +133,7 @@ class ManifestImages:
         probed = [each for each in nodes if each.facts]
         wanted = _architectures(probed) if probed else DEFAULT_ARCHITECTURES
         self._wanted.put(wanted)
-        resolved = self._lookup_task.result()
+        resolved = self._wait_for_lookup()
         logins = self._fleet_logins = self._logins(resolved)
         if logins:  # earlier responses are cached
             resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
@@ -157,6 +157,17 @@ class ManifestImages:
             workloads = self._resolve(images)
         self.declared_volumes = self._read_volumes(workloads, logins)
         return self._with_image_defaults(self._with_exposed(workloads, logins), logins)
+
+    def _wait_for_lookup(self) -> ResolvedImages:
+        """Return the images. An error explains the backup image, which a file need not name."""
+        try:
+            return self._lookup_task.result()
+        except RegistryUnreachableError as error:
+            backups = (each.backup for each in self._manifest.workloads if each.backup)
+            if all(self._names.get(each.image) != error.reference for each in backups):
+                raise
+            advice = "or set `backup.image` to an image with restic in another registry"
+            raise TemporaryError(f"{error}, {advice}") from error
 
     def with_released_defaults(self, workload: Workload) -> Workload:
         """Return a workload with the health check and command of its released image.
