@@ -299,7 +299,7 @@ def _details(rollout: RolloutView, *, is_log: bool = False) -> tuple[str, ...]:
 def format_status(rollout: RolloutView, earlier: Collection[str] = ()) -> str:
     """Return one line with the number of finished replicas, and the first that are updating.
 
-    A reason that one of the ``earlier`` lines gave is left out.
+    A reason that one of the ``earlier`` lines gave is left out, unless the device is unreachable.
     """
     states = [(_replica_state(rollout, each), each) for each in rollout.units]
     busy = [unit for state, unit in states if state in {"updating", "back"}]
@@ -309,8 +309,9 @@ def format_status(rollout: RolloutView, earlier: Collection[str] = ()) -> str:
     busy.sort(key=lambda e: (e.healthy, e.state == "waiting", not e.reason, e.slot))
     # If a container does not recover, its reason is in the command's error.
     printed = "\n".join(earlier)
+    stated = {e.reason for e in busy if e.state != "unknown" and f"({e.reason})" in printed}
     shown = _without_repeated_reasons(
-        replace(e, reason="") if e.state in STARTED_STATES or f"({e.reason})" in printed else e
+        replace(e, reason="") if e.state in STARTED_STATES or e.reason in stated else e
         for e in busy
     )
     details = (f"{_label(each)}: {_describe_state(rollout, each)}" for each in shown)

@@ -211,6 +211,14 @@ class Update(RevisionStep, kw_only=True):
         is_closed = any(e.state == "ready" and workload_of(e.slot) in timed for e in untested)
         return view.phase == "waiting" or (view.phase == "rolling" and is_closed)
 
+    @property
+    def awaits_only_offline_devices(self) -> bool:
+        view = self.view
+        if view is None or view.phase != "rolling":
+            return False
+        pending = [e for e in view.units if e.node and e.wave <= view.wave and not e.proved]
+        return bool(pending) and all(e.state == "unknown" or not e.online for e in pending)
+
     def _reconnect_time_left(self, view: RolloutView, elapsed: float) -> float:
         """Return how long offline devices may still be due to an outage of the hub."""
         has_offline = any(

@@ -24,8 +24,8 @@ lazy from edge.tools.ctl.volumes import failed_update
 lazy from edge.tools.ctl.waiting import data_report
 lazy from edge.tools.ctl.waiting.site_stops import StartReceived
 
-OPENING_HINT = (
-    "note: this wait can take hours; --timeout limits it, and the rollout continues without edgectl"
+LONG_WAIT_HINT = (
+    "note: this wait can be long; --timeout limits it, and Ctrl-C is safe: the rollout continues"
 )
 
 
@@ -128,11 +128,12 @@ class _RevisionWatch:
     def show(self, rows: DeploymentRows, progress: Progress) -> None:
         if self._update and (view := self._update.view):
             has_ended = progress.state != "running" or not self.is_updating
-            if self.is_hint_due and self._update.awaits_opening:
+            is_long = self._update.awaits_opening or self._update.awaits_only_offline_devices
+            if self.is_hint_due and is_long:
                 self.is_hint_due = False
                 if self.screen.redraws_in_place:  # or the next frame would overwrite the hint
                     self.screen.show((), ())
-                self._notify(OPENING_HINT)
+                self._notify(LONG_WAIT_HINT)
             self._draw(view, has_ended=has_ended)
             if view != self._shown:
                 self._on_change(self._hub.decrypt_rollout_logs(view))

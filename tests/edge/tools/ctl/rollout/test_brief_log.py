@@ -40,3 +40,9 @@ def test_the_reason_for_slow_pulls_appears_once():
 
 def test_the_lines_for_a_timeout_give_a_shared_reason_once():
     assert str(rollout_text.progress_log_lines(stuck(3))).count("rate limit") == 1
+
+
+def test_every_status_line_names_an_offline_device():
+    view = rollout_view(unit(wanted=2, state="unknown", healthy=False, reason="n1 is offline"))
+    log = BriefLog()
+    assert all("n1 is offline" in log.current_lines(view, elapsed)[-1] for elapsed in (60, 120))

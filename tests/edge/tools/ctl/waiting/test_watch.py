@@ -168,6 +168,16 @@ def test_interrupt_without_waves_points_to_ps(capsys):
     assert "`edgectl ps web`" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(("other_state", "hints"), [("running", 1), ("pulling", 0)])
+def test_a_wait_for_offline_devices_alone_says_once_that_it_can_be_left(capsys, other_state, hints):
+    other = rollout_samples.row(1, state=other_state, healthy=other_state == "running")
+    offline = rollout_samples.row(2, state="unknown", healthy=False, revision=1)
+    status = rollout_samples.status(other, offline)
+    with pytest.raises(KeyboardInterrupt):
+        watched(status, status, KeyboardInterrupt(), fallback=0)
+    assert capsys.readouterr().err.count(watch.LONG_WAIT_HINT) == hints
+
+
 def test_deletion_ends_when_no_replica_or_deployment_remains(capsys):
     row = ReplicaRow(
         deployment="web",
