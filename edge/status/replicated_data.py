@@ -109,7 +109,7 @@ def find_replicated_units(
     sick = {each.name for each in devices if each.is_sick}
     for device in devices:
         for status in (each for each in device.data if each.role == "primary"):
-            if status.has_local_copy and _has_backup(deployments, status.slots[0]):
+            if status.has_local_copy and has_backup(deployments, status.slots[0]):
                 continue
             owners = [e for e in status.slots if _sets_replicate(deployments, e)]
             owners += [e for e in status.slots if e in places and _sets_replicate(previous, e)]
@@ -211,7 +211,8 @@ def recovery_advice(
     return recovery if recovery and recovery.command and any(e.is_original for e in moved) else None
 
 
-def _has_backup(deployments: Mapping[str, Deployment], slot: str) -> bool:
+def has_backup(deployments: Mapping[str, Deployment], slot: str) -> bool:
+    """Return whether a `backup` table covers a replica's volumes."""
     deployment = deployments.get(deployment_of(slot))
     return deployment is not None and replicated.has_backup(deployment, slot)
 

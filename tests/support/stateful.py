@@ -69,8 +69,8 @@ class Fleet:
         """Sign a device's labels and scheduling."""
         self._sign(builders.node(self.devices[name], self._next(name), **changes))
 
-    def revoke(self, name):
-        self._sign(builders.revocation(devices=(self.devices[name].id,)))
+    def revoke(self, *names):
+        self._sign(builders.revocation(devices=tuple(self.devices[name].id for name in names)))
 
     def set_online(self, name, *, is_online):
         """Connect or disconnect a device."""

@@ -292,6 +292,27 @@ def test_a_sick_standby_is_no_redundancy_until_it_is_replaced():
     assert site.alerts() == {"device-sick"}
 
 
+def only_device(**changes):
+    """Return a site at which n1 is the only device, and reports no copy."""
+    site = Site(database(replicate=Replicate(), failover="available", **changes))
+    site.revoke("n2", "n3")
+    site.report("n1", data=(original(),), volumes=STORED)
+    return site
+
+
+def test_a_locked_only_device_with_a_backup_lacks_neither_a_copy_nor_redundancy():
+    site = only_device(backup=builders.backup())
+    site.report("n1", **sick_report(Cause.LOCKED))
+    assert site.alerts()
+    assert site.alerts().isdisjoint({"redundancy-lost", "replication-lag"})
+
+
+@pytest.mark.parametrize("backup", [None, builders.backup()])
+def test_only_a_workload_without_a_backup_is_advised_to_add_one(backup):
+    (problem,) = detected(only_device(backup=backup).state, "replication-lag")
+    assert ("`backup`" in problem.advice) == (backup is None)
+
+
 def test_the_copy_of_a_sick_standby_is_never_suggested():
     site = replicated()
     site.report("n2", **sick_report(Cause.READ_ONLY_DISK))
