@@ -53,14 +53,16 @@ def _takeovers(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
         name = f"{loss.deployment}/{loss.volume}@{device.name}"
         summary = (
             f"a failover of {loss.deployment} from {former} to {loss.node} may have lost"
-            f" {volumes.describe_loss(takeover, rows.now)}; only {former} has them"
+            f" {volumes.describe_loss(takeover, rows.now)}"
         )
-        advice = (
-            f"bring {former} back to export them, or go on without them:"
-            f" edgectl volumes accept-loss {name}"
-        )
-        if former in rows.devices and rows.devices[former].is_locked:
-            advice = encryption.unlock_advice([former])
+        advice = f"go on without them: edgectl volumes accept-loss {name}"
+        if rows.ledger.is_revoked(takeover.device):
+            summary += "; they were only on that device, which is revoked"
+        else:
+            summary += f"; only {former} has them"
+            advice = f"bring {former} back to export them, or {advice}"
+            if former in rows.devices and rows.devices[former].is_locked:
+                advice = encryption.unlock_advice([former])
         subject = deployment_subject(name, device.site)
         code = f"takeover-{takeover.generation}-{takeover.since}"
         yield Problem(Kind.VOLUME_TAIL, subject, "notice", summary, advice, code=code)

@@ -4,7 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
-from edge.health import Kind
+from edge.api.nodes import LostVolume, TakeoverStatusRow
+from edge.health import Kind, lost_volumes
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import (
     CopyStatus,
@@ -189,3 +190,17 @@ def test_advice_exports_each_volume_of_a_tail():
     fleet.settle()
     (problem,) = fleet.problems("data-left-behind")
     assert all(f"notes/{each}-diverged-1@n2" in problem.advice for each in "ab")
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_only_a_former_primary_that_can_return_is_asked_for(is_revoked):
+    fleet = ReplicatingFleet(primary())
+    if is_revoked:
+        fleet.revoke("n2")
+    takeover = TakeoverStatusRow(device=fleet.devices["n2"].id, generation=1, lag=10)
+    loss = LostVolume(deployment="notes", volume="data", slot=DB, node="n1", takeover=takeover)
+    rows = api_rows(fleet.state)
+    nodes = [replace(e, lost_volumes=(loss,)) if e.name == "n1" else e for e in rows.nodes]
+    (problem,) = lost_volumes.check_losses(replace(rows, nodes=nodes))
+    assert "accept-loss" in problem.advice
+    assert ("n2" in problem.advice) != is_revoked
