@@ -9,10 +9,10 @@ ENCRYPTED = encryption_labels()
 UNLOCKED = EncryptionStatus(has_hub=True, operators=("operator",))
 
 
-def enrol(site, name, labels=ENCRYPTED):
+def enrol(site, name, labels=ENCRYPTED, **terms):
     """Enrol a device at a `scripted_site`; it has not reported yet."""
     device = builders.Device(name)
-    assert not site.hub.submit(builders.voucher(f"v-{name}", labels=labels))
+    assert not site.hub.submit(builders.voucher(f"v-{name}", labels=labels, **terms))
     member = builders.member(device, voucher=f"v-{name}")
     assert not site.hub.submit(member, builders.signing_key(f"join v-{name}"), device.sign)
     return device

@@ -127,7 +127,10 @@ def replace_node(opts: GlobalOptions, /, **options: Any) -> None:  # noqa: ANN40
             if request.no_wait:
                 terminal.print_message(f"when it has joined, run `{_command(request)}` again")
                 return
-            device = _wait_for_enrolment(fleet, request, former)
+            timeout = math.inf if request.timeout is None else request.timeout
+            device = _wait_for_enrolment(fleet, request, former, timeout)
+        elif fleet.encryption_problem(device) and device.node is None and not request.no_wait:
+            device = _wait_for_enrolment(fleet, request, former, request.timeout)
         _approve(fleet, request, device, former)
         _finish(fleet, request, device, former)
 
@@ -286,7 +289,7 @@ def _confirm_revocation(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevi
 
 
 def _wait_for_enrolment(
-    fleet: Fleet, request: ReplaceRequest, former: Sequence[EnrolledDevice]
+    fleet: Fleet, request: ReplaceRequest, former: Sequence[EnrolledDevice], timeout: float | None
 ) -> EnrolledDevice:
     old = {each.id for each in former}
 
@@ -297,7 +300,6 @@ def _wait_for_enrolment(
             return "" if is_reported else "enrolled, but has not reported its encryption yet"
         return "not enrolled yet (you can press Ctrl-C, and run this command again later)"
 
-    timeout = math.inf if request.timeout is None else request.timeout
     replacements.wait_for_nodes(fleet, f"the new {request.name}", obstacle, timeout)
     fleet.snapshot.refresh()
     return device_actions.find_devices(fleet, (request.name,))[0]

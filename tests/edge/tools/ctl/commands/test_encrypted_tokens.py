@@ -147,6 +147,21 @@ def test_a_repeated_replacement_keeps_or_changes_the_earlier_choice(site):
     assert token_labels() == token_labels("second.toml") == ENCRYPTED
 
 
+def test_a_resumed_replacement_waits_for_the_first_report_of_encryption(site):
+    old = builders.Device("old")
+    assert not site.hub.submit(builders.voucher("v-old"))
+    member = builders.member(old, name="e1", voucher="v-old")
+    assert not site.hub.submit(member, builders.signing_key("join v-old"), old.sign)
+    assert site.run("node replace e1 --no-wait --yes --file join.toml") == ExitCode.OK
+    new = encrypted_devices.enrol(site, "e1", replaces="e1")
+    command = f"node replace e1 --new-id {new.id} --yes"
+    assert site.run(command) == ExitCode.TIMED_OUT
+    assert new.id not in site.ledger.nodes
+    site.steps.append(lambda: encrypted_devices.report(site, new))
+    site.run(command)
+    assert new.id in site.ledger.nodes
+
+
 def test_a_folder_of_join_files_has_one_choice(site):
     command = "site import sites.csv --join-files join"
     Path("sites.csv").write_text("site\nrome\n")
