@@ -31,7 +31,7 @@ ALERTMANAGER_EXPIRY = HOUR
 """Seconds until Alertmanager resolves an alert that is not sent again; outlasts a hub reboot."""
 LATE_ALERT_LIFETIME = 900.0
 """Seconds for which a finished excursion fires there; longer than the usual ``group_interval``."""
-SUMMARY_MAX_CHARS, ADVICE_MAX_CHARS = 600, 200
+SUMMARY_MAX_CHARS, ADVICE_MAX_CHARS = 600, 320
 """With the title, these fit Discord's 2,000 UTF-16 units and ntfy's 4,096 bytes."""
 GROUP_MENTION = re.compile(r"@(?=all|channel|everyone|here)", re.IGNORECASE)
 

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
+from edge.placement import replicated
 from hub.alerts.notifications import messages, webhook_formats
 from hub.alerts.notifications.outbox import Notification
 from hub.alerts.notifications.receivers import Webhook
@@ -78,3 +79,8 @@ def test_long_text_fits_the_limits_of_each_service() -> None:
     assert len(json.loads(request(DISCORD, row).body)["content"].encode("utf-16-le")) <= 2 * 2000
     assert len(json.loads(request(SLACK, row).body)["text"]) <= 4000
     assert len(request("https://ntfy.sh/topic", row).body) < 4096
+
+
+def test_the_advice_for_a_fork_is_not_cut_off() -> None:
+    advice = replicated.version_advice("point-of-sale/database-data@high-street-till-2")
+    assert advice in request("https://ntfy.sh/topic", replace(ROW, advice=advice)).body.decode()
