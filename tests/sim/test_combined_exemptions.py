@@ -82,6 +82,7 @@ def test_cordoned_device_is_counted() -> None:
         ("job-on-a-device-that-missed-its-drain", Allowance.JOB_MOVED),
         ("move-to-device-that-has-just-failed", Allowance.STALE_REPORT),
         ("pause-at-only-working-revision", Allowance.EARLIER_REVISION),
+        ("port-moves-to-a-dependency", Allowance.PORT_MOVED),
     ],
     ids=lambda each: getattr(each, "name", each),
 )

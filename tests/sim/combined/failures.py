@@ -124,6 +124,7 @@ class Allowance(StrEnum):
     NEED_PAUSED = (
         "a workload starts without a stopped dependency (guides/deploy.md#operating-hours)"
     )
+    PORT_MOVED = "a host port moves to a dependency (reference/manifest.md#start-order)"
     JOB_NOT_REPEATED = (
         "no program has changed since a job succeeded (guides/jobs.md#schedules-and-triggers)"
     )

@@ -4,6 +4,8 @@ from collections.abc import Iterator
 
 from edge.documents import Deployment
 from edge.names import workload_of
+from edge.placement.ports import any_conflict
+from edge.runs.dependencies import all_dependencies
 from edge.tools.sim.device.runtime import ContainerRun
 from node.failover.loop import IDLE_POLL_INTERVAL
 from node.failover.readiness import DEPENDENCY_WAIT
@@ -41,6 +43,7 @@ def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
             Allowance.JOB_NOT_REPEATED: any(_has_counted_run(facts, e, name, run) for e in later),
             Allowance.NEED_PAUSED: is_stopped,
             Allowance.KEPT_BY_SWITCH: bool(needed.run) and _is_kept_by_switch(facts, run),
+            Allowance.PORT_MOVED: _gives_port_to_dependency(facts, run),
             Allowance.NEED_TIMED_OUT: _has_waited_after_stop(facts, run),
         }
         if not facts.is_excused(excuses):
@@ -85,6 +88,20 @@ def _is_kept_by_switch(facts: Facts, run: ContainerRun) -> bool:
         for each in own
         if each.began_at < run.began_at
     )
+
+
+def _gives_port_to_dependency(facts: Facts, run: ContainerRun) -> bool:
+    """Return whether a container replaces one whose host port a dependency on its device gets."""
+    revision = facts.revision(run)
+    workloads = revision.workloads_by_name
+    name = workload_of(run.slot)
+    local = [each for each in facts.runs(revision.name) if each.node == run.node]
+    needed = all_dependencies(workloads, name) & {workload_of(each.slot) for each in local}
+    wanted = [port for each in needed for port in workloads[each].ports]
+    older = (e for e in local if e.slot == run.slot and e.started_in < run.started_in)
+    replaced = (each for each in older if (each.ended_at or facts.now) > signed_at(revision))
+    held = [port for each in replaced for port in facts.workload(each).ports]
+    return any_conflict([each for each in held if each not in workloads[name].ports], wanted)
 
 
 def _has_waited_after_stop(facts: Facts, run: ContainerRun) -> bool:
