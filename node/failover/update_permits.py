@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from edge.model import ReplicaPlace, ReplicaStatus, conditions
 from edge.names import Slot, deployment_of
+from edge.placement import slot_kinds
 from edge.placement.disk_space import DISK_FULL_PROBLEM
 from netmesh.view import MeshView
 from node.desired.agent import Agent
@@ -161,11 +162,13 @@ class UpdatePermitExchange(Struct, kw_only=True):
         )
 
     def _is_exempt(self, place: ReplicaPlace) -> bool:
-        """Return whether a replica is a job, or may be down until a dependency is updated."""
+        """Return whether a replica is a job, is surplus, or may be down for a dependency."""
         newest = self.agent.ledger.site_revisions.get(place.deployment)
         workload = limits.workload_of_replica(place, newest)
         if newest is None or workload is None:
             return False
+        if not slot_kinds.workload_has_replica(workload, place.slot):
+            return True
         own = (each for each in self.agent.observed.statuses if each.slot == place.slot)
         waiting = [each for each in own if each.state == "waiting"]
         # The replica's own revision may have a dependency that the newest one has dropped.

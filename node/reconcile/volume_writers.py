@@ -10,7 +10,8 @@ blue-green rollout is exempt, because its manifest must confirm shared volumes.
   revision has failed, the other workload does.
 - A running job is allowed to finish.
 
-The same holds for a workload that a device may be renaming alone (`layouts.may_continue`).
+The same holds for a replica that a device removes in a layout edit that it makes alone
+(`layouts.must_stop_before`).
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -20,6 +21,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.documents import Deployment
+from edge.names import parts_of, workload_of
 from edge.placement import layouts, volumes
 from edge.placement.replica_revisions import RevisionsByKey
 from node.containers.container_spec import HostSettings, spec_digest
@@ -27,7 +29,7 @@ from node.containers.replica import Blocker, Container, HoldEffect, Replica, Run
 from node.reconcile import standby
 
 Writer = tuple[Deployment, str]
-"""A revision, and the name of one of its workloads."""
+"""A revision, and the ID of one of its replicas."""
 
 
 class VolumeWriters(Struct, frozen=True, kw_only=True):
@@ -70,7 +72,7 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
                 continue
             if rival.slot in self.busy:  # its container may not be listed yet
                 yield replica.slot, _wait_hold(rival.slot)
-            if self._priority(replica) > self._priority(rival) and self._is_due(replica, rival):
+            if self._outranks(replica, rival) and self._is_due(replica, rival):
                 yield rival.slot, _stop_hold(rival, replica)
 
     def _is_in_the_way(self, container: Container, replica: Replica) -> bool:
@@ -78,9 +80,9 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
         if container.deployment != replica.deployment or writer is None:
             return False
         if revision := self.container_revisions.get(container.id):
-            return _exclude_each_other((revision, container.workload), writer)
+            return _exclude_each_other((revision, container.slot), writer)
         # The daemon has restarted during an update, and the container's revision is pruned.
-        is_exclusive = _written(*writer) - _written(writer[0], container.workload)
+        is_exclusive = _written(*writer) - _written(writer[0], container.slot)
         return bool(is_exclusive) and not self._has_run(replica)
 
     def _are_rivals(self, first: Replica, second: Replica) -> bool:
@@ -92,7 +94,14 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
 
     def _writer(self, replica: Replica) -> Writer | None:
         revision = self.revisions.get((replica.deployment, replica.version))
-        return (revision, replica.workload.name) if revision else None
+        return (revision, replica.slot) if revision else None
+
+    def _outranks(self, replica: Replica, rival: Replica) -> bool:
+        if parts_of(replica.slot)[:2] == parts_of(rival.slot)[:2]:
+            # A surplus replica resumes only after the others have rolled back. A paused rollout
+            # may keep them at the failed revision.
+            return replica.version > rival.version
+        return self._priority(replica) > self._priority(rival)
 
     def _priority(self, replica: Replica) -> tuple[bool, int]:
         revision = self.revisions[replica.deployment, replica.version]
@@ -155,7 +164,7 @@ def track_container_revisions(
 def is_volume_moved(first: Writer, second: Writer) -> bool:
     """Return whether a volume has moved between two workloads, so they must not run together.
 
-    Each argument is a (revision, workload name), and both workloads must write to the volume. If
+    Each argument is a (revision, replica ID), and both workloads must write to the volume. If
     either revision lets both write to it, the volume is shared rather than moved. A blue-green
     rollout is exempt.
     """
@@ -171,17 +180,18 @@ def is_volume_moved(first: Writer, second: Writer) -> bool:
 def _exclude_each_other(first: Writer, second: Writer) -> bool:
     if first[0].version == second[0].version:
         return False
-    (old, former), (new, added) = sorted((first, second), key=lambda each: each[0].version)
+    (old, old_slot), (new, new_slot) = sorted((first, second), key=lambda each: each[0].version)
     if is_volume_moved(first, second):
         return True
-    if not layouts.may_continue(old, former, new, added):
+    if not layouts.must_stop_before(old, old_slot, new, workload_of(new_slot)):
         return False
+    former = workload_of(old_slot)
     # Only its own update asks a `busy` application before it stops.
     return not (old.workloads_by_name[former].busy and former in new.workloads_by_name)
 
 
-def _written(revision: Deployment, name: str) -> set[str]:
-    workload = revision.workloads_by_name.get(name)
+def _written(revision: Deployment, slot: str) -> set[str]:
+    workload = revision.workloads_by_name.get(workload_of(slot))
     return set(volumes.writable_mount_sources(workload) if workload else ())
 
 

@@ -85,7 +85,7 @@ def early_successors(
         if old.deployment == new.deployment and old.version < new.version
         if (before := rules.deployment_for_replica(old))
         if (after := rules.deployment_for_replica(new))
-        if layouts.may_continue(before, old.workload, after, new.workload)
+        if layouts.must_stop_before(before, old.slot, after, new.workload)
     }
 
 

@@ -10,6 +10,7 @@ granted replica counts as down until it is healthy at the new revision.
   dependency. Otherwise either could block the update that repairs it. If it keeps failing, it does
   not count at all.
 - A replica that an operator has stopped does not count, and loses its grant.
+- A replica above the newest revision's count does not count, because a layout edit stops it early.
 - A failing replica does not block the rollback of its co-located workloads, because the group is
   already down.
 - A replica that fails on an older revision does not count while the hub steers the rollout.

@@ -166,6 +166,22 @@ def test_device_stops_only_a_constrained_workload_before_its_successor() -> None
 
 
 @pytest.mark.parametrize(
+    ("after", "slot", "expected"),
+    [
+        (AVAILABLE, "shop/db~a.3", True),
+        (STRICT | DATA, "shop/db~a.3", True),
+        (AVAILABLE, "shop/db~a.2", False),
+        (STRICT | UPDATED, "shop/db~a.3", False),
+    ],
+)
+def test_surplus_replica_stops_first_only_in_a_layout_edit(
+    after: Settings, slot: str, *, expected: bool
+) -> None:
+    old, new = edited(STRICT | PER_SITE | {"replicas": 3}, after | PER_SITE | {"replicas": 2})
+    assert layouts.must_stop_before(old, slot, new, "db") == expected
+
+
+@pytest.mark.parametrize(
     ("before", "after", "stops_first"),
     [
         (NONE, NONE | DATA, True),

@@ -212,3 +212,18 @@ def test_dependants_that_are_down_do_not_block_the_update_that_repairs_them(star
         runs(site, {"web/db.1": 1})
     site.step()
     assert site.agent.assigned_revision("web/db.1") == NEW
+
+
+@pytest.mark.parametrize(("replicas", "down"), [(1, 0), (2, 1)])
+def test_surplus_replica_does_not_count_as_down(start: Start, replicas: int, down: int) -> None:
+    site = start()
+    places = (a.place(SLOT), a.place("web/web.2"))
+    old = a.deployment("web", workloads=(a.workload(replicas=2),))
+    assert site.agent.receive(envelope.bundle([a.signed(old), assigned(site.agent, *places)]))
+    workloads = (a.workload(replicas=replicas, env={"BUILD": "2"}),)
+    new = a.deployment("web", NEW, workloads=workloads, rollout=a.rollout(), fallback=1)
+    assert site.agent.receive(envelope.bundle([a.signed(new)]))
+    runs(site, {SLOT: 1})
+    add_neighbour(site)
+    site.step()
+    assert (announced_intent(site) or UpdateIntent()).down == down
