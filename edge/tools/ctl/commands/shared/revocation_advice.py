@@ -73,6 +73,11 @@ def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
     if secrets := [name for name in held if not access.is_login_secret_name(name)]:
         advice = f"{condition}rotate these secrets"
         terminal.print_message(f"{subject} held {', '.join(secrets)}: {advice}")
+        if _has_stored_data(fleet, secrets):
+            terminal.print_message(
+                "warning: if the data itself stores a password, as a database does, rotate it only"
+                " after the replacement has restored that data; change it in the database first"
+            )
     passwords = {
         f"{deployment.name}/{workload.backup.password_secret}"
         for deployment in fleet.ledger.deployments.values()
@@ -88,6 +93,12 @@ def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
         command = error_responses.login_command(registry)
         advice = f"{condition}change the password at the registry, then {command}"
         terminal.print_message(f"{subject} held the login for {registry}: {advice}")
+
+
+def _has_stored_data(fleet: Fleet, secrets: Collection[str]) -> bool:
+    """Return whether a deployment of these secrets has a volume, which may store a password."""
+    deployments = (fleet.ledger.deployments.get(name.partition("/")[0]) for name in secrets)
+    return any(workload.volumes for each in deployments if each for workload in each.workloads)
 
 
 def _warn_of_offline_unlockers(fleet: Fleet, devices: set[str]) -> None:

@@ -61,3 +61,14 @@ def test_a_new_secret_with_a_related_name_gets_no_suggestion(site):
     site.hub.submit(builders.deployment("shop", workloads=(db(secrets={"db-password": "/pw"}),)))
     assert site.run("secret generate shop/api-password") == 0
     assert "db-password" not in site.err
+
+
+@pytest.mark.parametrize("has_data", [True, False])
+def test_a_revocation_warns_of_a_password_that_restored_data_stores(site, tmp_path, has_data):
+    (tmp_path / "value").write_text("x")
+    site.deploy((db if has_data else builders.workload)(secrets={"passwd": "/pw"}))
+    assert site.run("node approve n3") == 0
+    assert site.run("secret set shop/passwd --from-file value --yes") == 0
+    assert site.run("node revoke n1 --yes") == 0
+    assert "shop/passwd" in site.err
+    assert ("database" in site.err) == has_data
