@@ -14,6 +14,7 @@ from edge.documents import (
     Member,
     Node,
     Secret,
+    SiteRecord,
     SiteStop,
     Tombstone,
     Voters,
@@ -23,6 +24,7 @@ from edge.documents import (
 )
 from edge.documents.base import SettingsDocument
 from edge.errors import ConfigError
+from edge.rollout import opening_hours
 from edge.sealing import Signer
 from edge.tools.ctl.fleet import leftovers, rejections
 from edge.tools.ctl.fleet.fleet import Fleet
@@ -118,6 +120,8 @@ class Review(Struct, frozen=True, kw_only=True):
             case SiteStop():
                 place = f"site {document.site}" if document.site else "all sites"
                 return f"order for {document.name} at {place}: {document.summary}"
+            case SiteRecord():
+                return describe_site_records([document])
             case SettingsDocument():
                 return _describe_settings(document)
             case Control():
@@ -141,18 +145,29 @@ class Review(Struct, frozen=True, kw_only=True):
         return f"{line}; admits {left}{role} until {tables.format_time(token.closes_at)}"
 
 
+def describe_site_records(records: Sequence[SiteRecord]) -> str:
+    """Return one line with the sites, and the distinct values of each of their settings."""
+    settings: dict[str, set[str]] = {}
+    for record in records:
+        texts = list(record.texts.items())
+        if record.hours:
+            texts.append(("hours", opening_hours.format_hours(record.hours)))
+        if record.is_removed:
+            texts.append(("removed sites", record.site))
+        for key, text in texts:
+            settings.setdefault(key, set()).add(text)
+    parts = (f"{key}: {join_truncated(sorted(texts))}" for key, texts in sorted(settings.items()))
+    sites = join_truncated(sorted(each.site for each in records))
+    subject = "record of site" if len(records) == 1 else "records of sites"
+    return f"{subject} {sites} ({'; '.join(parts) or 'no settings'})"
+
+
 def _describe_settings(document: SettingsDocument) -> str:
     values = []
     for name, value in asdict(document).items():
         if isinstance(value, bool):
             values.append(f"{name} {'on' if value else 'off'}")
-        elif value not in ("", None, {}) and name not in {
-            "fleet",
-            "site",
-            "version",
-            "issued_at",
-            "changed_in",
-        }:
+        elif value not in ("", None, {}) and name not in {"fleet", "site", "version", "issued_at"}:
             values.append(f"{name} {value}")
     return f"settings of {document.stream.replace('/', ' ')}: {', '.join(values) or 'defaults'}"
 

@@ -11,6 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import trust
+from edge.documents import SiteRecord
 from edge.errors import ConfigError, TrustError
 from edge.secrets import secret_values
 from edge.tools.ctl.fleet import countersigning
@@ -26,6 +27,8 @@ from edge.trust.succession import CountersignedDocument
 from edge.util.text_utils import pluralise
 
 QUESTION = "Sign these? Approved devices can receive secrets."
+SITE_RECORDS_LISTED_MAX = 20
+"""More records are summarised, or they would push the devices and join tokens off the screen."""
 
 
 class Takeover(Struct, frozen=True, kw_only=True):
@@ -44,8 +47,13 @@ class Takeover(Struct, frozen=True, kw_only=True):
     def lines(self) -> Iterator[str]:
         """Yield the lines that list the documents to countersign, for the user to confirm."""
         yield f"new devices and operators reject what {self.operator} signed:"
+        records = [each for each in self.documents if isinstance(each, SiteRecord)]
+        has_summary = len(records) > SITE_RECORDS_LISTED_MAX
         for document in self.documents:
-            yield f"  {self.review.describe(document)}"
+            if not (has_summary and isinstance(document, SiteRecord)):
+                yield f"  {self.review.describe(document)}"
+        if has_summary:
+            yield f"  {countersigning.describe_site_records(records)}"
         groups: dict[tuple[str, str], list[StoredValue]] = {}
         for value in self.values:
             secret, _, _ = secret_values.split_value_name(value.name)

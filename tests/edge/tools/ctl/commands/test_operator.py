@@ -7,9 +7,11 @@ import click
 import pytest
 
 from edge.api.links import LinkRow
+from edge.model import Hours
 from edge.tools.ctl.commands import node, operator, root
 from edge.tools.ctl.commands.dashboard import dashboard
 from edge.tools.ctl.fleet import leftovers
+from edge.tools.ctl.fleet.countersigning import Review
 from edge.tools.ctl.fleet.fleet import OPERATOR_KEY_FILE
 from edge.tools.ctl.keys.operator_removal import Takeover
 from edge.tools.ctl.output import terminal
@@ -75,3 +77,13 @@ def test_the_values_of_one_secret_are_listed_in_one_line():
 @pytest.mark.parametrize("command", [node.reboot, root.remove])
 def test_commands_that_do_not_ask_accept_yes(command):
     command.make_context("edgectl", ["n1", "--yes"])
+
+
+@pytest.mark.parametrize(("count", "expected"), [(2, 2), (300, 1)])
+def test_many_site_records_are_listed_in_one_line(count, expected):
+    settings = {"values": {"city": "Lisbon"}, "hours": Hours(opens="0 7 * * *", lasts=3600.0)}
+    records = [builders.site_record(site=f"c-{number}", **settings) for number in range(count)]
+    review = Review(ledger=builders.empty_ledger(), verdicts={}, missed_deletions={})
+    _, *lines = Takeover(operator="anna", review=review, documents=records, values=()).lines()
+    assert len(lines) == expected
+    assert all("Lisbon" in e and "0 7 * * *" in e and "{" not in e for e in lines)
