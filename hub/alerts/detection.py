@@ -112,6 +112,7 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
             advice=first.advice,
             delay=_delay(first, rows),
             only_sustains=all(each.sites <= silenced for each in certain),
+            is_site_closed=all(each.sites <= rows.closed_sites.keys() for each in group),
             began_at=first.began_at,
             ended_at=first.ended_at,
             rule=first.rule,

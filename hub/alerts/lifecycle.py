@@ -123,6 +123,9 @@ class AlertState(Struct, frozen=True, kw_only=True):
 def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: float) -> AlertState:
     """Return the next state of all alerts, given the problems that the rules detect now."""
     current = {(e.kind, e.subject): e for e in _without_repeats(problems, state.alerts)}
+    for key in current.keys() & {*state.absent_since, *state.recurred_at}:
+        if current[key].is_site_closed and current[key].only_sustains:
+            del current[key]  # it had recovered, and is back only because its site has closed
     grace_since = {
         key: now if each.only_sustains else state.grace_since.get(key, now)
         for key, each in current.items()

@@ -33,6 +33,8 @@ class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     This applies when a value is between the start and end thresholds, when the device's state is
     unknown, or when its site is under maintenance.
     """
+    is_site_closed: bool = False
+    """Whether all affected sites are closed."""
     began_at: float = 0.0
     """As in `Problem`."""
     ended_at: float = 0.0

@@ -232,3 +232,12 @@ def test_a_resolving_alert_suggests_no_command_until_its_problem_returns():
 def test_grouped_data_loss_names_no_cause_because_a_promotion_is_one_too() -> None:
     text, _ = lifecycle.summarise_alert("data-lost", ["shop/data@n1", "shop/data@n2"], [])
     assert "revoked" not in text
+
+
+@pytest.mark.parametrize("is_seen_stopping", [False, True])
+def test_a_resolving_alert_ends_although_its_site_closes(is_seen_stopping: bool) -> None:
+    down = [gone("shop/web", kind="workload-down")]
+    closed = [structs.replace(down[0], only_sustains=True, is_site_closed=True)]
+    state = run([(0, down), (40, down), (50, []), (60, down if is_seen_stopping else [])])
+    assert not open_alerts(run([(70, closed), (70 + RESOLVE_DELAY, closed)], state))
+    assert open_alerts(run([(0, down), (40, down), (70, closed), (70 + RESOLVE_DELAY, closed)]))
