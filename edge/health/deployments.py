@@ -85,7 +85,7 @@ def check_outages(rows: FleetRows) -> Iterator[Problem]:
             if spec and spec.leader and not outages:
                 yield from _missing_leader(rows, group, at_site)
             elif not outages:
-                yield from _full_primaries(group, at_site)
+                yield from _full_primaries(rows, group, at_site)
 
 
 def _unmatched_workloads(rows: FleetRows) -> Iterator[Problem]:
@@ -151,17 +151,22 @@ def _missing_leader(
     )
 
 
-def _full_primaries(group: Sequence[ReplicaRow], at_site: str) -> Iterator[Problem]:
+def _full_primaries(
+    rows: FleetRows, group: Sequence[ReplicaRow], at_site: str
+) -> Iterator[Problem]:
     """Yield a problem for each replica with ``replicate`` whose writes fail on a full disk."""
     for row in group:
         if row.wanted and conditions.find(row, conditions.NOT_READY, conditions.FULL_DISK):
             name = row.full_workload_name + at_site
+            advice = disks.free_space_advice(row.node)
+            if any(each.name != row.node for each in rows.connected_devices(row.site)):
+                advice += f", or run `edgectl move {row.slot} --to NODE`"
             yield Problem(
                 Kind.WORKLOAD_NOT_READY,
                 Subject(name, site=row.site, deployment=row.deployment, workload=row.workload),
                 "error",
                 f"{name} cannot write: the disk of {row.node} is full",
-                f"{disks.free_space_advice(row.node)}, or run `edgectl move {row.slot} --to NODE`",
+                advice,
                 replicas=(row,),
             )
 

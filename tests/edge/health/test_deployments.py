@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from edge.health import Kind, find_problems
+from edge.health import Kind, deployments, find_problems
 from edge.model import Run, conditions
 from edge.model.jobs import JobStatus
 from edge.runs import schedule
@@ -262,3 +262,14 @@ def test_replica_that_cannot_leave_a_drained_device_is_listed() -> None:
     assert Kind.DRAIN_UNFINISHED not in {each.kind for each in find_problems(active)}
     (problem,) = (e for e in find_problems(drained) if e.kind is Kind.DRAIN_UNFINISHED)
     assert (problem.subject.slot, problem.needs_attention) == (SLOT, False)
+
+
+@pytest.mark.parametrize("has_neighbour", [True, False])
+def test_a_full_disk_suggests_a_move_only_if_the_site_has_another_device(has_neighbour):
+    fleet = api_rows(hub_with_workload({}), NOW)
+    (replica,) = fleet.replicas
+    full = conditions.Condition(kind=conditions.NOT_READY, code=conditions.FULL_DISK)
+    nodes = [each for each in fleet.nodes if has_neighbour or each.name == replica.node]
+    replicas = [structs.replace(replica, conditions=(full,))]
+    (problem,) = deployments.check_outages(structs.replace(fleet, nodes=nodes, replicas=replicas))
+    assert ("edgectl move" in problem.advice) == has_neighbour
