@@ -401,7 +401,9 @@ def _wave(rollout: RolloutView, number: int, *, by_site: bool) -> str:
     verified = f"{counts['proved']} of {total}"
     if not counts:
         return f"{wave}: empty"
-    line = f"{wave}: {verified} verified" if rollout.strategy else f"{verified} healthy"
+    # After a rollback, the other replicas may be healthy in the previous revision.
+    label = "updated" if rollout.phase in ROLLBACK_PHASES else "healthy"
+    line = f"{wave}: {verified} verified" if rollout.strategy else f"{verified} {label}"
     shown = ("failed", "updating", "offline", "closed", "unscheduled", "not verified")
     return ", ".join((line, *(f"{counts[key]} {key}" for key in shown if counts[key])))
 

@@ -160,3 +160,10 @@ def test_failed_run_of_a_triggered_job_is_only_a_warning(run, next_at, expected)
     result = classify(status(failed), (a.workload("web", run=run),))
     assert isinstance(result, expected)
     assert isinstance(result, RolloutFailed) or "web/web.1" in result.remark
+
+
+def test_replicas_in_the_previous_revision_are_not_counted_as_unhealthy_after_an_abort():
+    rollout = all_at_once.rollout_from_status(status(row(1, revision=1), row(2, revision=1)), TWO)
+    lines = rollout_text.progress_log_lines(structs.replace(rollout, phase="aborted"))
+    (count,) = (each for each in lines if "0 of 2" in each)
+    assert "healthy" not in count
