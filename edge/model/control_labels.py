@@ -37,8 +37,14 @@ COUNTED_RUNS_LABEL = "tutti.counted-runs"
 The range ends with the revision that has the label. A copy in another revision has no effect, so a
 deploy key's release, which cannot change labels, runs the job.
 """
+SCHEDULED_SINCE_LABEL = f"{COUNTED_RUNS_LABEL}-since"
+"""Holds the Unix time from which a scheduled job's runs count: when its schedule was first signed.
+
+A device may have been off since before then, so it cannot know. `without_counted_runs` removes this
+label too.
+"""
 COUNTED_RUNS_FEATURE = "counted-runs"
-"""UNTIL 0.8.0: devices of 0.6.0 do not read that label, and lack this feature."""
+"""UNTIL 0.8.0: devices of 0.6.0 do not read these labels, and lack this feature."""
 DRAIN_LEAVE_DATA_LABEL = "tutti.leave-data"
 """The device label that `edgectl node drain --leave-data` sets."""
 DRAIN_MOVE_DATA_LABEL = "tutti.move-data"
@@ -91,7 +97,8 @@ def is_cache(workload: Workload, source: str) -> bool:
 def without_setting_marks(workload: Workload) -> Workload:
     """Return a workload without the labels that a manifest expresses by other keys."""
     caches = (f"{CACHE_LABEL_PREFIX}{each.source}" for each in workload.volumes)
-    return without_labels(workload, WRITTEN_FAILOVER_LABEL, PUBLIC_LABEL, *caches)
+    marks = (WRITTEN_FAILOVER_LABEL, PUBLIC_LABEL, SCHEDULED_SINCE_LABEL)
+    return without_labels(workload, *marks, *caches)
 
 
 def with_leave_data(workload: Workload, nodes: Iterable[str]) -> Workload:
@@ -170,6 +177,17 @@ def counted_run_sites(job: Workload) -> list[str]:
     """Return the sites for which a job has its own `COUNTED_RUNS_LABEL`."""
     prefix = f"{COUNTED_RUNS_LABEL}."
     return [key.removeprefix(prefix) for key in job.prefer if key.startswith(prefix)]
+
+
+def with_scheduled_since(job: Workload, since: float) -> Workload:
+    """Return a scheduled job whose runs count from the time ``since``."""
+    return replace(job, prefer=job.prefer | {SCHEDULED_SINCE_LABEL: str(int(since))})
+
+
+def scheduled_since(job: Workload, issued_at: float) -> float:
+    """Return when a job got its schedule; ``issued_at`` is the time of its revision."""
+    since = job.prefer.get(SCHEDULED_SINCE_LABEL, "")
+    return min(float(since), issued_at) if since.isdecimal() else issued_at
 
 
 def without_counted_runs(job: Workload) -> Workload:

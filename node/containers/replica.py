@@ -132,6 +132,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     """With ``network_from``: the running container whose network namespace this replica joins."""
     issued_at: float = 0.0
     """When an operator signed this revision, in seconds since the epoch."""
+    scheduled_since: float = 0.0
+    """When a job got its schedule, in seconds since the epoch."""
     seeds: tuple[Seed, ...] = ()
     """The seeds of the replica's volumes. `workload` has neither them nor their secrets."""
 

@@ -45,6 +45,7 @@ def build_replicas(
         workload = revision.workload
         if deployment is None or workload is None:
             continue
+        since = _scheduled_since(workload, deployment, device)
         held_at = 0
         value_hold = None
         if device is not None:
@@ -73,11 +74,21 @@ def build_replicas(
             stops_for_image_volumes=stops_for_image_volumes(revision),
             has_baked=baked.get(place.slot) == place.version,
             issued_at=deployment.issued_at,
+            scheduled_since=since,
             inputs=_steps_before(workload, deployment),
             seeds=_seeds(workload, deployment),
         )
         result.append(_with_values(replica, device) if device and not value_hold else replica)
     return tuple(result)
+
+
+def _scheduled_since(job: Workload, revision: Deployment, device: LocalDevice | None) -> float:
+    """Return when a job got its schedule, from a revision or from a value of its site."""
+    since = control_labels.scheduled_since(job, revision.issued_at)
+    if job.run is None or device is None:
+        return since
+    keys = substitution.referenced_labels(job.run.templates.values())
+    return max([since, *(device.site_values_changed_at.get(key, 0.0) for key in keys)])
 
 
 def localise_workload(workload: Workload, device: LocalDevice) -> Workload:

@@ -455,6 +455,7 @@ class JobScheduler(Struct, kw_only=True):
                     version=each.version,
                     run=schedule.with_make_up(run) if self.has_opening_hours() else run,
                     issued_at=each.issued_at,
+                    scheduled_since=each.scheduled_since or each.issued_at,
                     ended=each.version if earlier == "done" else each.ended,
                     counts_from=each.counts_from,
                     is_skipped=earlier == "skipped",

@@ -15,6 +15,7 @@ Rules:
   of an earlier revision with the same programs (`node.runs.earlier_revisions`).
 - A scheduled run is skipped while another runs. Missed ones are reported, not made up.
 - Times before a schedule was signed do not count, whether the job is new or its schedule changed.
+  A later revision with the same schedule cancels no run.
 - Schedules do not run until the clock is set.
 - Messages run one after another, about one per second, as each costs a process and
   flash writes. A message that is too large fails without a start.
@@ -76,7 +77,9 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     version: int
     run: Run
     issued_at: float = 0.0
-    """When the job's revision was signed; runs scheduled before then are skipped."""
+    """When the job's revision was signed."""
+    scheduled_since: float = 0.0
+    """When the job got its schedule; runs scheduled before then are skipped."""
     rescheduled_at: float = 0.0
     """When the job's current schedule replaced another one on this device; 0 if not known."""
     ended: int = 0
@@ -486,10 +489,10 @@ class _StateMachine(Struct, kw_only=True):
             self.record = replace(self.record, handled=now.wall, ended=0)
         self._skip_other_runs()
         handled = max(self.record.handled, float(self.record.ended))
-        is_new = not handled  # times before the revision was signed do not count
+        is_new = not handled  # times before the schedule was signed do not count
         if is_new or _is_from_other_schedule(handled, job):
-            handled = max(handled, min(job.issued_at, now.wall))
-        if not is_new and self.record.handled < job.rescheduled_at <= now.wall:
+            handled = max(handled, min(job.scheduled_since, now.wall))
+        if self.record.handled < job.rescheduled_at <= now.wall:
             handled = max(handled, job.rescheduled_at)
             self.record = replace(self.record, handled=handled)
         due = schedule.compute_schedule_status(job.run, handled, now.wall, job.node)
@@ -606,18 +609,20 @@ class _StateMachine(Struct, kw_only=True):
 
 
 def track_schedule_change(old: JobConfig | None, job: JobConfig, wall: float) -> JobConfig:
-    """Return ``job`` with its `rescheduled_at`, given the settings that it had until now."""
+    """Return ``job`` with the times of its schedule, given the settings that it had until now."""
     if old is None:
         return job
     if (old.run.at, old.run.zone) == (job.run.at, job.run.zone):
-        return replace(job, rescheduled_at=old.rescheduled_at)
+        since = min(old.scheduled_since, job.scheduled_since)  # as after a change of placement
+        return replace(job, scheduled_since=since, rescheduled_at=old.rescheduled_at)
     is_rollback = job.version < old.version
-    return replace(job, rescheduled_at=wall if is_rollback else min(job.issued_at, wall))
+    return replace(job, rescheduled_at=wall if is_rollback else min(job.scheduled_since, wall))
 
 
 def _is_from_other_schedule(handled: float, job: JobConfig) -> bool:
     """Detect a change of schedule that this device has not seen, as before a failover."""
-    return handled < job.issued_at and schedule.next_scheduled_time(job.run, handled - 1) != handled
+    is_earlier = handled < job.scheduled_since
+    return is_earlier and schedule.next_scheduled_time(job.run, handled - 1) != handled
 
 
 def is_covered_by(run: JobRun, finished: int, wall: float) -> bool:

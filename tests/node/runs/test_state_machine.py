@@ -16,7 +16,9 @@ from tests.support import compose_files
 from tests.support.replicas import a_container, a_replica
 
 WALL = 1_800_000_000.0  # a Friday, 08:00 UTC
-ONCE = JobConfig(name="shop/migrate", node="n1", version=1, run=Run(), issued_at=WALL)
+ONCE = JobConfig(
+    name="shop/migrate", node="n1", version=1, run=Run(), issued_at=WALL, scheduled_since=WALL
+)
 HOURLY = replace(ONCE, run=Run(at="0 * * * *", late=600.0))
 
 
@@ -236,7 +238,7 @@ def test_schedule_needs_a_clock_but_run_once_does_not():
 def test_clock_setback_never_repeats_a_run():
     """After more than an hour, the schedule restarts."""
     run = replace(HOURLY.run, late=3600.0)
-    device = Device(replace(HOURLY, run=run, issued_at=WALL - 864_000))
+    device = Device(replace(HOURLY, run=run, scheduled_since=WALL - 864_000))
     device.wait(3600)
     device.step()
     device.end(0)
@@ -434,7 +436,7 @@ def test_new_revision_keeps_a_due_scheduled_run():
 
 
 def test_new_device_reports_no_missed_runs():
-    device = Device(replace(HOURLY, issued_at=WALL - 90 * 86_400))
+    device = Device(replace(HOURLY, scheduled_since=WALL - 90 * 86_400))
     device.step()
     assert not device.events
 

@@ -1,11 +1,11 @@
-"""Finds the revisions whose finished run-once jobs the next revision keeps."""
+"""Decides which earlier runs and scheduled times of jobs count in the next revision."""
 
 from collections.abc import Sequence
 
 from msgspec.structs import replace
 
 from edge.documents import Deployment
-from edge.model import control_labels
+from edge.model import ValueTable, Workload, control_labels, substitution
 from edge.placement import slot_kinds
 from edge.runs import dependencies
 from edge.tools.ctl.deploy.loading.request import DeployRequest
@@ -31,6 +31,40 @@ def keep_finished_jobs(
     rows = [row for row in fleet.snapshot.replicas() if row.deployment == new.name]
     lagging = {row.site: each for each in older for row in rows if row.revision == each.version}
     return finished_jobs.with_labels(new, _with_runs_before_stop(fleet, old), lagging)
+
+
+def keep_schedules(new: Deployment, old: Deployment | None) -> Deployment:
+    """Return the next revision, in which each scheduled job records when it got its schedule.
+
+    A device then makes up a run that it missed before this revision was signed.
+    """
+    workloads = dict(new.workloads_by_name)
+    for job in (each for each in new.workloads if each.run and each.run.at):
+        before = old.workloads_by_name.get(job.name) if old else None
+        since = new.issued_at
+        if old and before and old.scope == new.scope and _has_same_runs(before, job):
+            since = control_labels.scheduled_since(before, old.issued_at)
+        workloads[job.name] = control_labels.with_scheduled_since(job, since)
+    return replace(new, workloads=tuple(workloads.values()))
+
+
+def _has_same_runs(old: Workload, new: Workload) -> bool:
+    """Return whether a job keeps its schedule and its replicas.
+
+    An added replica has no history, and would repeat a run from before it existed.
+    """
+    before, after = (
+        (e.run.at, e.run.zone, e.run.templates, e.every, e.replicas, e.require, e.sites)
+        if e.run
+        else None
+        for e in (old, new)
+    )
+    return before == after and _schedule_values(old) == _schedule_values(new)
+
+
+def _schedule_values(job: Workload) -> list[ValueTable | None]:
+    keys = substitution.referenced_labels(job.run.templates.values()) if job.run else ()
+    return [job.site_values.get(key) for key in keys]
 
 
 def _with_runs_before_stop(fleet: Fleet, revision: Deployment) -> Deployment:

@@ -103,6 +103,7 @@ def _schedule(
     placed = _predict_placement(scaled, deployed, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
     draft = job_runs.keep_finished_jobs(fleet, request, deployment, running, older)
+    draft = job_runs.keep_schedules(draft, running)
 
     def resolve_waves(places: Mapping[Slot, NodeName]) -> tuple[Deployment, bool]:
         devices = wave_resolution.rollout_devices(views, places, where, rows.replicas)

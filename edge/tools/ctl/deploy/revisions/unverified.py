@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from edge import documents
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment, ImageOrigin
-from edge.model import Workload
+from edge.model import Workload, control_labels
+from edge.model.control_labels import SCHEDULED_SINCE_LABEL
 from edge.rollout import replacement
 from edge.status import revision_diff
 from edge.tools.ctl.build import origins
@@ -78,8 +79,10 @@ def replacement_warnings(before: Deployment, after: Deployment) -> Iterator[str]
 
 
 def _changed_workloads(before: Deployment, after: Deployment) -> set[str]:
-    old = before.workloads_by_name
-    new = after.workloads_by_name
+    old, new = (
+        {e.name: control_labels.without_labels(e, SCHEDULED_SINCE_LABEL) for e in each.workloads}
+        for each in (before, after)
+    )
     return (old.keys() ^ new.keys()) | {
         name
         for name in old.keys() & new.keys()

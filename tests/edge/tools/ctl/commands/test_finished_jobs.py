@@ -95,3 +95,13 @@ def test_the_note_after_a_failure_names_the_repeated_job(shop, monkeypatch):
     with open_fleet() as fleet:
         note, _ = data_report.describe_failure(fleet, shop.revision, may_wait=False)
     assert "job load" in note
+
+
+def test_a_command_keeps_the_time_of_a_schedule(shop):
+    nightly = builders.workload("night", run=Run(at="0 2 * * *"))
+    workloads = (WEB, control_labels.with_scheduled_since(nightly, 100))
+    assert not shop.hub.submit(builders.deployment("shop", 2, workloads=workloads))
+    assert shop.run("move shop/web --to n2") == 0
+    job = shop.revision.workloads_by_name["night"]
+    assert shop.revision.version == 3
+    assert control_labels.scheduled_since(job, shop.revision.issued_at) == 100
