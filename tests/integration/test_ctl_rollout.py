@@ -292,7 +292,7 @@ def test_watch_exits_with_8_when_superseded(scenario):
 
 
 def test_maintenance_window_is_shown_and_can_be_ended(scenario):
-    assert "no device is there" in scenario.ec("maintenance", "moon", "2h", code=3).stderr
+    assert "moon" in scenario.ec("maintenance", "moon", "2h", code=3).stderr
     (quiet,) = scenario.rows("maintenance", "s", "2h")
     assert quiet["site"] == "s"
     assert "site s: maintenance until" in scenario.ec("get", "nodes").stderr

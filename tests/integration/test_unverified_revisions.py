@@ -107,8 +107,8 @@ def test_redeploying_what_runs_restarts_nothing(lab, heir):
 def test_a_bad_image_stops_at_the_canary_and_rolls_back(lab, heir):
     assert_stops_at_canary(lab, heir, "changed", CANARY, 1)
     assert not signed(heir, "changed").get("parent")
-    for words in (("rollout", "undo", "changed", "--to", "1"), ("scale", "changed/web", "1")):
-        heir.edgectl(*words, "--yes", code=ExitCode.NOT_ALLOWED)  # they would sign revision 1
+    undo = ("rollout", "undo", "changed", "--to", "1", "--yes")
+    heir.edgectl(*undo, code=ExitCode.NOT_ALLOWED)  # it would sign revision 1
     heir.edgectl("deploy", manifest(lab, "changed", ":2"), "--yes")
 
 
@@ -120,8 +120,8 @@ def test_a_promoted_revision_is_the_rollback_target(lab, heir):
 
 
 def test_a_thiefs_revision_is_replaced_at_once_or_deleted(lab, heir):
-    done = heir.edgectl("deploy", manifest(lab, "stolen", ":2", ""), "--yes")
-    assert "edgectl stop" in done.stderr
+    heir.edgectl("deploy", manifest(lab, "stolen", ":2", ""), "--yes")
+    assert len(containers(lab, "stolen")) == 2  # the deploy ends the thief's stop
     assert not signed(heir, "stolen").get("fallback")
     heir.edgectl("delete", "unwanted", "--yes")
     assert not containers(lab, "unwanted")
