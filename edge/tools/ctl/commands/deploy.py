@@ -41,7 +41,7 @@ lazy from edge.tools.ctl.waiting import watch
 @click.option(
     "--timeout",
     type=DURATION_PARAM,
-    help="How long to wait (default: 120s, or until a staged rollout ends).",
+    help="How long to wait (default: 120s or more, or until a staged rollout ends).",
 )
 @options.note_option
 @yes_option

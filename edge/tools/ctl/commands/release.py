@@ -54,7 +54,7 @@ from edge.util.text_utils import join_truncated
 @click.option(
     "--timeout",
     type=DURATION_PARAM,
-    help="How long to wait (default: 120s, or until a staged rollout ends).",
+    help="How long to wait (default: 120s or more, or until a staged rollout ends).",
 )
 @allow_unplaced_option
 @global_options
