@@ -154,10 +154,7 @@ class NetworkMonitor(Struct, kw_only=True):
             return
         names = ", ".join(sorted(each.name for each in peers))
         is_limitation = not any(each.address for each in peers)
-        advice = (
-            "to restore published ports and the site's address,"
-            " repair the LAN or its firewalls, or switch the cut-off device off"
-        )
+        advice = "repair the LAN or its firewalls to restore published ports and the site's address"
         if is_limitation:
             advice = "check the LAN and the firewalls between them, or give each LAN its own site"
         self.agent.problems.report(
