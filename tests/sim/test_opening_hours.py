@@ -266,6 +266,28 @@ def test_jobs_and_backups_are_made_up_once_without_an_alert(world, morning) -> N
 
 
 @one_site
+@pytest.mark.parametrize("is_added_by_day", [True, False], ids=["added by day", "added at night"])
+def test_a_deploy_at_night_does_not_cancel_the_first_run_of_a_job(world, is_added_by_day) -> None:
+    job = {"image": SERVICE["image"], "run": {"at": daily_at(world, 30)}} | PER_SITE
+    if is_added_by_day:
+        assert deploy(world, {"nightly": job}) == ExitCode.OK, last_output(world)
+    set_hours(world, "a", opens_in=120)
+    shut_down(world, *world.nodes)
+    if not is_added_by_day:
+        deploy(world, {"nightly": job})
+    world.run_for(100 * MINUTE)
+    deploy(world, {"nightly": job | NEW})
+    assert world.hub.state.ledger.deployments["shop"].version == 2, last_output(world)
+    assert count_runs(world, "nightly") == 0
+    for node in world.nodes.values():
+        node.boot()
+    assert count_runs(world.run_for(6 * MINUTE), "nightly") == 1
+    assert deploy(world, {"nightly": job | NEW}) == ExitCode.OK, last_output(world)
+    assert world.hub.state.ledger.deployments["shop"].version == 2
+    assert count_runs(world.run_for(2 * MINUTE), "nightly") == 1
+
+
+@one_site
 def test_a_site_without_opening_hours_skips_a_run_after_an_hour(world) -> None:
     job = {"image": SERVICE["image"], "run": {"at": daily_at(world, 10)}} | PER_SITE
     assert deploy(world, {"nightly": job, "web": WEB}) == ExitCode.OK, last_output(world)
