@@ -8,6 +8,7 @@ and data leave at once, so the device cannot keep it running.
 from collections.abc import Iterable, Mapping, Sequence
 
 from edge.documents import Deployment
+from edge.model import control_labels
 from edge.restarts import busy
 from edge.tools.ctl.deploy.previews.plan import ReplicaChange
 
@@ -46,6 +47,6 @@ def _constraints(revision: Deployment) -> tuple[object, ...]:
     """Return the settings that decide where a revision's replicas run."""
     workloads = {
         e.name: (e.every, e.require, e.prefer, e.sites, e.resources, e.ports, e.volumes)
-        for e in revision.workloads
+        for e in map(control_labels.without_counted_runs, revision.workloads)
     }
     return revision.together, workloads
