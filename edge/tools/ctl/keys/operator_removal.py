@@ -28,7 +28,7 @@ from edge.util.text_utils import pluralise
 
 QUESTION = "Sign these? Approved devices can receive secrets."
 SITE_RECORDS_LISTED_MAX = 20
-"""More records are summarised, or they would push the devices and join tokens off the screen."""
+"""More records are summarised, except by `edgectl operator countersign`."""
 
 
 class Takeover(Struct, frozen=True, kw_only=True):
@@ -39,6 +39,8 @@ class Takeover(Struct, frozen=True, kw_only=True):
     documents: Sequence[CountersignedDocument]
     values: Sequence[StoredValue]
     """The secrets and registry logins, with only the copies to sign."""
+    is_listed_in_full: bool = False
+    """Whether every site record gets its own line, however many there are."""
 
     @property
     def count(self) -> int:
@@ -47,13 +49,10 @@ class Takeover(Struct, frozen=True, kw_only=True):
     def lines(self) -> Iterator[str]:
         """Yield the lines that list the documents to countersign, for the user to confirm."""
         yield f"new devices and operators reject what {self.operator} signed:"
-        records = [each for each in self.documents if isinstance(each, SiteRecord)]
-        has_summary = len(records) > SITE_RECORDS_LISTED_MAX
+        yield from self._site_record_lines()  # first, so that the devices stay on the screen
         for document in self.documents:
-            if not (has_summary and isinstance(document, SiteRecord)):
+            if not isinstance(document, SiteRecord):
                 yield f"  {self.review.describe(document)}"
-        if has_summary:
-            yield f"  {countersigning.describe_site_records(records)}"
         groups: dict[tuple[str, str], list[StoredValue]] = {}
         for value in self.values:
             secret, _, _ = secret_values.split_value_name(value.name)
@@ -63,6 +62,15 @@ class Takeover(Struct, frozen=True, kw_only=True):
         if any(each.stream in self.review.open_tokens for each in self.documents):
             command = f"edgectl operator countersign {self.operator} --close-tokens"
             yield f"If these join files may be in the wrong hands, use `{command}` instead."
+
+    def _site_record_lines(self) -> Iterator[str]:
+        records = [each for each in self.documents if isinstance(each, SiteRecord)]
+        if self.is_listed_in_full or len(records) <= SITE_RECORDS_LISTED_MAX:
+            yield from (f"  {self.review.describe(each)}" for each in records)
+            return
+        yield f"  {countersigning.describe_site_records(records)}"
+        command = f"edgectl operator countersign {self.operator}"
+        yield f"    to see every site's values before you sign, decline and run `{command}`"
 
     def _describe_values(self, values: Sequence[StoredValue]) -> str:
         """Describe the values of one secret in one scope, with all devices that can read them."""
@@ -191,6 +199,7 @@ def require_permission(fleet: Fleet) -> None:
 def take_over(fleet: Fleet, operator: str, *, is_yes: bool, keep_tokens: bool | None) -> None:
     """List what a former operator signed and countersign it; raise unless the user confirms."""
     takeover = prepare(fleet, operator, is_yes=is_yes, keep_tokens=keep_tokens)
+    takeover = replace(takeover, is_listed_in_full=True)
     if not takeover.count:
         fleet.ui.print_message(f"nothing of {operator} needs a countersignature")
     elif not confirm(fleet, takeover, is_yes=is_yes):

@@ -7,12 +7,14 @@ import click
 import pytest
 
 from edge.api.links import LinkRow
+from edge.errors import ConfigError
 from edge.model import Hours
 from edge.tools.ctl.commands import node, operator, root
 from edge.tools.ctl.commands.dashboard import dashboard
 from edge.tools.ctl.fleet import leftovers
 from edge.tools.ctl.fleet.countersigning import Review
 from edge.tools.ctl.fleet.fleet import OPERATOR_KEY_FILE
+from edge.tools.ctl.keys import operator_removal
 from edge.tools.ctl.keys.operator_removal import Takeover
 from edge.tools.ctl.output import terminal
 from edge.tools.ctl.secrets.inventory import StoredValue
@@ -85,5 +87,20 @@ def test_many_site_records_are_listed_in_one_line(count, expected):
     records = [builders.site_record(site=f"c-{number}", **settings) for number in range(count)]
     review = Review(ledger=builders.empty_ledger(), verdicts={}, missed_deletions={})
     _, *lines = Takeover(operator="anna", review=review, documents=records, values=()).lines()
+    lines = [each for each in lines if "edgectl operator countersign anna" not in each]
     assert len(lines) == expected
     assert all("Lisbon" in e and "0 7 * * *" in e and "{" not in e for e in lines)
+
+
+def test_the_summary_names_a_command_that_lists_every_value_before_signing(monkeypatch):
+    values = [f"https://till-{number}.example" for number in range(30)]
+    records = [builders.site_record(site=f"c-{n}", values={"url": e}) for n, e in enumerate(values)]
+    review = Review(ledger=builders.empty_ledger(), verdicts={}, missed_deletions={})
+    takeover = Takeover(operator="anna", review=review, documents=records, values=())
+    assert "`edgectl operator countersign anna`" in "\n".join(takeover.lines())
+    printed = []
+    ui = SimpleNamespace(print_message=printed.append, is_interactive=lambda: False)
+    monkeypatch.setattr(operator_removal, "prepare", lambda *_, **__: takeover)
+    with pytest.raises(ConfigError):
+        operator_removal.take_over(SimpleNamespace(ui=ui), "anna", is_yes=False, keep_tokens=None)
+    assert all(each in "\n".join(printed) for each in values)
