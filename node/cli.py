@@ -29,6 +29,7 @@ from edge.errors import (
     TrustError,
     Unreachable,
 )
+from edge.install import extras
 from edge.joinfile import JoinFile
 from edge.util import debug_log, text_utils
 from node import settings, status
@@ -76,6 +77,8 @@ FLAG_HELP = {
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one `edge-node` command and exit with its exit code."""
+    # These take at least 0.4 MiB, only for `shutil.make_archive`.
+    extras.import_without("shutil", "bz2", "lzma", "compression.zstd")
     options = parser().parse_args(arguments)
     debug_log.configure(options.log_level, may_block=False)
     try:

@@ -17,8 +17,6 @@ def main() -> None:
     if sys.argv[1:2] not in (["install"], ["uninstall"]):  # these manage what apt or pip installed
         launcher.exec_active_release("edge-node", release_paths.ACTIVE_NODE_LINKS)
     gc.set_threshold(STARTUP_GC_THRESHOLD)
-    # These take at least 0.4 MiB, only for `shutil.make_archive`.
-    extras.import_without("shutil", "bz2", "lzma", "compression.zstd")
     with extras.MissingPipExtraHandler("edge-node", "node"):
         extras.import_with_stubs("node.cli", extras.lazy_stubs(*RARELY_USED_MODULES))
         cli.main()
