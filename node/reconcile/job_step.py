@@ -61,21 +61,23 @@ def _start(inputs: ReplicaStepInput, step: ReplicaStep) -> ReplicaStep:
     return blocked or starting
 
 
-def job_health_sample(status: ReplicaStatus) -> HealthSample:
+def job_health_sample(status: ReplicaStatus, state: JobState) -> HealthSample:
     """Summarise a job's health, for deciding whether its new revision is rolled back.
 
     The rollout's deadline does not apply while the job runs, because the job's own timeout may be
     longer. A scheduled run that failed on the job's previous device has a time but no name here.
-    It must not roll this device back, possibly long after the rollout.
+    It must not roll this device back, possibly long after the rollout. Neither must a triggered run
+    that was interrupted, as by a power cut.
     """
     job = status.job
     is_inherited = bool(job and job.ended_at and job.next_at and not job.run)
-    has_failed = status.state == "failed" and not is_inherited
+    is_excused = is_inherited or state.is_interrupted
+    has_failed = status.state == "failed" and not is_excused
     return HealthSample(
         slot=status.slot,
         version=status.version,
         has_begun=has_failed,
-        is_healthy=status.healthy or (status.state == "failed" and is_inherited),
+        is_healthy=status.healthy or (status.state == "failed" and is_excused),
         is_unhealthy=has_failed,
         failures=0,
         consecutive_failures=CRASH_LOOP_THRESHOLD if has_failed else 0,

@@ -40,6 +40,8 @@ class JobState(Struct, frozen=True, kw_only=True):
     """The job's state to report, unless a container start or an image pull is pending."""
     is_healthy: bool = False
     reason: str = ""
+    is_interrupted: bool = False
+    """Whether a job with a trigger is ``failed`` only because its last run was interrupted."""
     ended: int = 0
     failed: int = 0
     """The last run, if it failed with no retries left; identified like `ended`."""
@@ -118,7 +120,12 @@ def _state(
         state, is_healthy, why = _idle_status(record, job, now, due_in)
         wake_at = min(wakes, default=None)
         return JobState(
-            state=state, is_healthy=is_healthy, reason=why, ended=ended, wake_at=wake_at
+            state=state,
+            is_healthy=is_healthy,
+            reason=why,
+            is_interrupted=state == "failed" and _is_only_interrupted(record, job),
+            ended=ended,
+            wake_at=wake_at,
         )
     tries = f"attempt {run.attempts} of {job.run.retries + 1}"
     if run.state == "running":
@@ -156,6 +163,17 @@ def _state(
     )
 
 
+def _is_only_interrupted(record: JobRecord, job: JobConfig) -> bool:
+    """Return whether an interrupted run is a job's only problem, and a trigger starts the next."""
+    if job.runs_once_per_revision or _lacks_time_zone(job):
+        return False
+    return record.last_run is not None and record.last_run.state == "interrupted"
+
+
+def _lacks_time_zone(job: JobConfig) -> bool:
+    return bool(job.run.at) and not windows.is_zone(job.run.zone)
+
+
 def _previous_success(record: JobRecord, job: JobConfig) -> int:
     """Return the last earlier revision in which a run-once job succeeded, for a rollback; or 0."""
     if not job.runs_once_per_revision:
@@ -190,7 +208,7 @@ def _idle_status(
     record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
 ) -> IdleJobStatus:
     """Return the status of a job that is neither running nor due to start."""
-    if job.run.at and not windows.is_zone(job.run.zone):
+    if _lacks_time_zone(job):
         problem = f"time zone {job.run.zone} is not installed on this device"
         return "failed", False, f"{problem}: update tzdata or install tzdata-legacy"
     last = _deciding_run(record, job)

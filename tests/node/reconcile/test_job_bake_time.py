@@ -31,7 +31,7 @@ class BakingDevice(JobDevice):
 
     def look(self, *wanted: Replica) -> planner.ReconcilePlan:
         plan = super().look(*wanted)
-        samples = map(job_step.job_health_sample, plan.statuses)
+        samples = (job_step.job_health_sample(e, self.runs.states[e.slot]) for e in plan.statuses)
         self.failing.update(self.bake.evaluate(samples, self.now).failing)
         return plan
 
@@ -46,6 +46,12 @@ class BakingDevice(JobDevice):
                 for container in self.model.running(replica.slot):
                     self.model.add(exited(container, code, exited_at=container.started_at + 1))
                 self.work(*self.jobs)
+
+    def interrupt_run(self) -> None:
+        """Lose the running container without an exit code, as in a power cut."""
+        assert self.model.running(SLOT)
+        self.model.containers.clear()
+        self.work(*self.jobs)
 
 
 @pytest.mark.parametrize("kind", JOBS)
@@ -63,3 +69,25 @@ def test_a_failed_run_fails_the_revision(tmp_path, kind, codes):
     device.run_each_minute(codes)
     assert SLOT in device.failing
     assert not device.bake.has_passed(SLOT, 1)
+
+
+@pytest.mark.parametrize("kind", JOBS)
+def test_an_interrupted_run_is_reported_but_does_not_fail_the_revision(tmp_path, kind):
+    device = BakingDevice(tmp_path, JOBS[kind])
+    device.now += 60
+    if kind != "scheduled":
+        device.runs.trigger_job_run(SLOT)
+    device.work(*device.jobs)
+    device.interrupt_run()
+    status = next(each for each in device.statuses if each.slot == SLOT)
+    assert (status.state, status.job.outcome) == ("failed", "interrupted")
+    device.run_each_minute([0, 0, 0, 0])
+    assert not device.failing
+    assert device.bake.has_passed(SLOT, 1)
+
+
+def test_an_interrupted_run_once_job_fails_the_revision(tmp_path):
+    """It has no attempt left, so its dependants would wait for ever."""
+    device = BakingDevice(tmp_path, [job()])
+    device.interrupt_run()
+    assert SLOT in device.failing

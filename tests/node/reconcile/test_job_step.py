@@ -9,6 +9,7 @@ from edge.names import Slot
 from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Blocker
 from node.reconcile import job_step
+from node.runs.job_state import JobState
 from tests.support.job_device import JobDevice, job, workflow_step
 from tests.support.planning import kinds
 from tests.support.replicas import (
@@ -94,8 +95,8 @@ def test_service_that_becomes_a_job_is_stopped_first(device):
 def test_only_a_failed_job_is_unhealthy_during_bake_time():
     """A running job has its own timeout."""
     status = ReplicaStatus(slot="a/b.1", deployment="a", workload="b", version=1, state="failed")
-    assert job_step.job_health_sample(status).is_unhealthy
-    running = job_step.job_health_sample(replace(status, state="running"))
+    assert job_step.job_health_sample(status, JobState()).is_unhealthy
+    running = job_step.job_health_sample(replace(status, state="running"), JobState())
     assert (running.is_unhealthy, running.has_begun) == (False, False)
 
 

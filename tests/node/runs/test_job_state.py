@@ -99,6 +99,13 @@ def test_missing_time_zone_is_a_failure():
     assert "US/Pacific-New is not installed" in result.reason
 
 
+def test_interrupted_run_does_not_excuse_a_missing_time_zone():
+    run = past_run(state="interrupted")
+    assert state_of(DAILY, run).is_interrupted
+    unknown_zone = replace(DAILY, run=Run(at="0 2 * * *", zone="US/Pacific-New"))
+    assert not state_of(unknown_zone, run).is_interrupted
+
+
 def test_status_has_the_next_and_last_run_and_is_stable():
     """Otherwise every pass would cause a report."""
     runs = (past_run(state="failed", ended_at=WALL - 5), past_run(name="a/b@r2"))
