@@ -85,7 +85,8 @@ def test_dropped_table_returns_after_the_printed_undo(lab: Lab) -> None:
     assert not has_table(shop)
     (undo,) = re.findall(r"`edgectl (rollout undo [^`]*)`", output)
     undone = lab.edgectl(*undo.split(), "--yes", code=None)
-    assert "rollout undo" not in undone.stderr
+    assert set(re.findall(r"`edgectl (rollout undo [^`]*)`", undone.stderr)) <= {undo}
+    assert undo.endswith("--to 1")  # so repeating it does not bring the failed revision back
     lab.edgectl(*printed_promotion(output), "--yes")
     assert not shop.missing_rows()
     lab.edgectl("delete", "till")

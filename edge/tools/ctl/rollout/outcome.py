@@ -286,10 +286,12 @@ def _stalled_message(rollout: RolloutView) -> str:
         problem, command = diagnose_blocked_devices(rollout)
         return f"{subject}: {problem}; as an operator, run `{command}`"
     if not rollout.strategy:  # a default rollout pauses for no other reason
+        # Without --to, the undo of a failed undo would deploy the first failed revision again.
+        undo = f"edgectl rollout undo {rollout.name} --to {rollout.fallback}"
         return (
             f"{subject}: {_why(rollout, DEFAULT_FAILURE_REASON)}; it is not rolled back, because "
             "the new program may have changed data; deploy a fix, or run "
-            f"`edgectl rollout undo {rollout.name}` if the old program can read that data"
+            f"`{undo}` if the old program can read that data"
         )
     abort = f"`edgectl rollout abort {rollout.name}`"
     advice = f"run `edgectl rollout resume {rollout.name}` or {abort}"
