@@ -31,6 +31,7 @@ class Device:
         self.moves_at = ""
         self.is_moving = False
         self.has_helper = False
+        self.written_folders = []
         workload = SimpleNamespace(volumes=[SimpleNamespace(source="data")])
         self.assigned = {SLOT: SimpleNamespace(deployment="shop", workload=workload)}
         agent = SimpleNamespace(assigned=self.assigned, replica=self.assigned.get)
@@ -59,6 +60,7 @@ class Device:
     async def write(self, folder, parts):
         async for _ in parts:
             pass
+        self.written_folders.append(folder)
         self.is_moving |= self.moves_at == "last write" and "tutti-cp" not in folder
         return 0
 
@@ -132,6 +134,7 @@ def test_upload_fails_if_the_replica_leaves_without_its_data(device):
 async def test_upload_to_data_that_no_replica_uses_succeeds(device, kind):
     device.assigned.clear()
     await device.upload(kind)
+    assert device.written_folders
 
 
 async def test_failed_upload_of_a_new_version_names_the_operators_volume(device, monkeypatch):
