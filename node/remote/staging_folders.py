@@ -20,7 +20,7 @@ NAME_PATTERN = re.compile(r"\.tutti-cp-[0-9a-f]{8}")
 
 @contextmanager
 def reserve_name(context: HandlerContext) -> Iterator[str]:
-    """Yield a name for a staging folder, which does not count as abandoned meanwhile."""
+    """Yield a name for an upload's staging folder, which `remove_abandoned` skips in this block."""
     name = f".tutti-cp-{os.urandom(4).hex()}"
     context.staging_folders.add(name)
     try:

@@ -38,7 +38,7 @@ class UploadGuard(Struct, frozen=True):
 
     @asynccontextmanager
     async def watch(self) -> AsyncIterator[None]:
-        """Abort a transfer when a handover begins, which would otherwise have to wait for it."""
+        """Abort the upload if a handover begins, so that the handover need not wait for it."""
         self.check()
         async with run_in_background(self._keep_checking()):
             yield

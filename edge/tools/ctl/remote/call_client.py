@@ -65,7 +65,7 @@ class DeviceUnreachable(CommandExit):
 
 
 class DeviceLocked(CommandExit):
-    """An encrypted device did not prove that it is unlocked, so it has received no command."""
+    """The command was not sent, because an encrypted device did not prove that it is unlocked."""
 
     def __init__(self, node: str) -> None:
         problem = f"cannot connect to {node}: it is locked, or cannot prove its identity"
